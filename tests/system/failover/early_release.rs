@@ -122,6 +122,8 @@ fn a_lost_early_commit_has_left_the_server_on_no_path() -> Result<()> {
                 cluster.sql("SELECT now()")?
             ),
         ),
+        ("", "SELECT pg_try_advisory_lock(n) FROM hot"),
+        ("", "SELECT pg_advisory_xact_lock_shared(1, n) FROM hot"),
         ("", "COPY hot TO PROGRAM 'cat > copied.txt'"),
         ("", "SELECT count(*) FROM heap_page_items(get_raw_page('hot', 0))"),
         ("", "SELECT dblink_get_connections()"),
@@ -133,6 +135,10 @@ fn a_lost_early_commit_has_left_the_server_on_no_path() -> Result<()> {
     }
     assert_eq!(cluster.sql("SELECT count(*) FROM scratch")?, "0");
     assert_eq!(cluster.sql("SELECT last_value FROM copied")?, "1");
+    assert_eq!(
+        cluster.sql("SELECT objid FROM pg_locks WHERE locktype = 'advisory'")?,
+        ""
+    );
     assert_eq!(cluster.sql("SELECT pg_stat_file('copied.txt', true) IS NULL")?, "t");
     cancel(waiting(&cluster, "", "ANALYZE hot", WAITS_FOR_QUORUM)?)?;
 

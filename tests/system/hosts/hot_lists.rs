@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::hosts::{self, Lists, Network};
-use test_support::scaled;
+use test_support::{mysql_server, scaled};
 
 /// In each direction.
 const DELAY: Duration = Duration::from_millis(10);
@@ -14,14 +14,19 @@ const POWER_CUT_PERIOD: usize = 5;
 const INJECTED_CRASHES_MAX: usize = 20;
 
 /// Crashes the writer under load until a value is lost, and returns the anomalies. Its host is cut off until another one commits, so that the WAL in
-/// flight is lost. MariaDB commits in another way once it has a reader, so it gets one halfway.
+/// flight is lost. MariaDB and MySQL commit in another way once they have a reader, so they get one halfway.
 fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Result<Vec<String>> {
-    for host in network.three_hosts(&["--engine", engine])? {
+    let mut arguments = vec!["--engine", engine];
+    if engine == "mysql" {
+        network.set_variable("BOREALIS_MYSQLD", &mysql_server().context("MySQL is not installed")?);
+        arguments.extend(["--engine-version", "8.4"]);
+    }
+    for host in network.three_hosts(&arguments)? {
         host.delay(DELAY)?;
     }
     let lists = Lists::start(network)?;
     for crash in 1..=crashes_count {
-        if engine == "mariadb" && crash == crashes_count / 2 + 1 {
+        if engine != "postgresql" && crash == crashes_count / 2 + 1 {
             network.wait_until_redundant()?;
             network.writer_host()?.shell("borealis reader add")?;
         }
@@ -34,7 +39,7 @@ fn crash_writers(network: &Network, engine: &str, crashes_count: usize) -> Resul
             writer.kill()?;
         } else {
             // The instance process ends with its server.
-            writer.shell("pkill -KILL -x 'postgres|mariadbd'")?;
+            writer.shell("pkill -KILL -x 'postgres|mariadbd|mysqld'")?;
         }
         lists.wait_for_more(network, 1)?;
         if is_power_cut {
@@ -67,6 +72,14 @@ fn every_value_of_a_hot_mariadb_row_lasts() -> Result<()> {
     hosts::isolated(|network| every_value_lasts(network, "mariadb"))
 }
 
+#[test]
+#[ignore = "takes minutes"]
+fn every_value_of_a_hot_mysql_row_lasts() -> Result<()> {
+    mysql_server().map_or(Ok(()), |_| {
+        hosts::isolated(|network| every_value_lasts(network, "mysql"))
+    })
+}
+
 fn check_fails_without_the_wait(network: &Network, engine: &str) -> Result<()> {
     network.set_variable("BOREALIS_TEST_INJECTED_BUGS", "no-wait-before-reply");
     let anomalies = crash_writers(network, engine, INJECTED_CRASHES_MAX)?;
@@ -86,4 +99,12 @@ fn the_check_fails_if_postgresql_does_not_wait_before_a_reply() -> Result<()> {
 #[ignore = "repeats the check of the checker on another engine"]
 fn the_check_fails_if_mariadb_does_not_wait_before_a_reply() -> Result<()> {
     hosts::isolated(|network| check_fails_without_the_wait(network, "mariadb"))
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn the_check_fails_if_mysql_does_not_wait_before_a_reply() -> Result<()> {
+    mysql_server().map_or(Ok(()), |_| {
+        hosts::isolated(|network| check_fails_without_the_wait(network, "mysql"))
+    })
 }

@@ -269,11 +269,13 @@ pub const ARROWS: &[(&str, &[&str])] = &[
             "local-requests",
             "service-messages",
             "session-codec",
+            "early-release",
         ],
     ),
     (
         "mysql-library",
         &[
+            "early-release",
             "local-requests",
             "innodb-library",
             "innodb-messages",
@@ -298,7 +300,6 @@ pub const ARROWS: &[(&str, &[&str])] = &[
             "mariadb-messages",
             "innodb-session",
             "session-codec",
-            "lease-deadline",
             "early-release",
         ],
     ),

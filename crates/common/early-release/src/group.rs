@@ -1,4 +1,4 @@
-//! Early release in a server with group commit, where one thread syncs the log for all transactions that are committing.
+//! Early release in a server with group commit, where one thread may sync the log for all transactions that are committing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -88,7 +88,7 @@ impl Group {
         self.pending = Some(oldest);
         for member in self.members.values_mut() {
             self.released_count += u64::from(member.position == 0);
-            member.position = sync.position;
+            member.position = member.position.max(sync.position);
         }
         true
     }
@@ -147,6 +147,15 @@ mod tests {
         group.join(3, tables(&[1]));
         assert_eq!([1, 2, 3].map(|session| group.leave(session)), [20, 20, 0]);
         assert_eq!(group.released_count(), 2);
+    }
+
+    #[test]
+    fn the_release_of_an_earlier_sync_does_not_lower_a_members_position() {
+        let (marks, mut group) = (&Marks::new(), Group::EMPTY);
+        group.join(1, tables(&[1]));
+        assert!(group.try_release(marks, &Tables::NONE, sync(20, START), 0, START));
+        assert!(group.try_release(marks, &Tables::NONE, sync(10, START), 0, START));
+        assert_eq!((group.leave(1), dependency_of_reader(marks, 1)), (20, Some(20)));
     }
 
     #[test]

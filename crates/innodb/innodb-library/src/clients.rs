@@ -14,11 +14,12 @@ use std::time::Duration;
 use innodb_messages::socket;
 use libc::{sockaddr, socklen_t};
 use login_messages::LoginRules;
-use rustix::net::{AddressFamily, SocketAddrAny, SocketFlags, SocketType, sockopt};
+use rustix::net::{AddressFamily, SocketAddrAny, SocketAddrUnix, SocketFlags, SocketType, sockopt};
 
 use crate::calls::{self, errno_of, told};
+use crate::contents::borrowed;
 use crate::handles::{Handle, Login};
-use crate::instance::locked;
+use crate::instance::{instance, locked};
 use crate::logins;
 
 /// What the proxy wants on a connection to [`socket::CLIENTS`].
@@ -150,6 +151,14 @@ fn admit(mut arrival: Arrival, flags: c_int) -> io::Result<c_int> {
     // It is closed with the client.
     std::mem::forget(arrival.line);
     Ok(arrival.client.into_raw_fd())
+}
+
+/// Whether a listening socket has this path in the instance's folder.
+pub fn listens_at(socket: c_int, path: &str) -> bool {
+    let address = rustix::net::getsockname(borrowed(socket)).ok();
+    let address = address.and_then(|address| SocketAddrUnix::try_from(address).ok());
+    let own = instance().map(|instance| instance.folder.join(path));
+    (address.zip(own)).is_some_and(|(address, own)| address.path_bytes() == Some(own.as_os_str().as_encoded_bytes()))
 }
 
 /// Returns what `accept4` returns for a new connection.

@@ -3,6 +3,7 @@
 //! Invariant: a system call that changes the data directory, and the message that tells of it, happen under one lock. So the changes
 //! up to any count are a directory that `kill -9` could have left.
 
+use std::cell::Cell;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Component, Path, PathBuf};
@@ -25,6 +26,11 @@ const DESCRIPTOR_PAUSE: Duration = Duration::from_millis(1);
 
 static INSTANCE: OnceLock<Instance> = OnceLock::new();
 
+thread_local! {
+    /// [`Instance::sync_table_files`] covers the changes that this thread makes while this is set.
+    pub(crate) static WRITES_TABLE_FILES: Cell<bool> = const { Cell::new(false) };
+}
+
 /// The instance process, as the library sees it.
 pub struct Instance {
     /// The instance's folder.
@@ -38,6 +44,8 @@ pub struct Instance {
     changes_count: AtomicU64,
     sent_count: AtomicU64,
     names_count: AtomicU64,
+    /// How many changes there were after the last one of a statement that writes the files of tables.
+    table_files_count: AtomicU64,
     /// The waits for changes.
     pub durability: Durability,
     /// Connections without a question, each with memory for its answers.
@@ -96,6 +104,7 @@ fn try_connect(folder: PathBuf) -> io::Result<()> {
         changes_count: AtomicU64::new(0),
         sent_count: AtomicU64::new(0),
         names_count: AtomicU64::new(0),
+        table_files_count: AtomicU64::new(0),
         idle: Mutex::default(),
     };
     let instance = INSTANCE.get_or_init(|| instance);
@@ -134,6 +143,9 @@ impl Order<'_> {
     fn add(&mut self, change: Change<'_>) {
         change.encode(&mut self.messages);
         self.instance.changes_count.fetch_add(1, Ordering::SeqCst);
+        if WRITES_TABLE_FILES.get() {
+            (self.instance.table_files_count).store(self.instance.changes_count(), Ordering::SeqCst);
+        }
     }
 
     fn send(&mut self) {
@@ -161,6 +173,13 @@ impl Instance {
     /// Returns when every change so far is durable.
     pub fn sync(&self) {
         self.wait_for(self.changes_count());
+    }
+
+    /// Returns when everything is durable that a statement can have read in the files of tables.
+    pub(crate) fn sync_table_files(&self) {
+        // A write is in the local file before it is counted, and both happen under this lock.
+        drop(self.order());
+        self.wait_for(self.table_files_count.load(Ordering::SeqCst));
     }
 
     /// Returns when so many changes are durable.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`server`], [`setup`] | what each library tells this crate about its server, and what the instance has told that |
 //! | [`instance`], [`durability`] | the connections to the instance process, the one order of all changes, and the waits for them |
+//! | [`commits`] | when a commit becomes visible, and what has to wait until it is durable |
 //! | [`names`], [`paths`] | calls that take a path, and whether that lies in the data directory |
 //! | [`contents`], [`handles`] | calls that take an open file, and which file that is |
 //! | [`pages`] | InnoDB's pages come from the volume |
@@ -19,10 +20,11 @@
 //! | [`functions`] | the SQL functions that call models and Lambda |
 //! | [`isolation`] | TLS files and root's logins, for a server that runs as a user of its own |
 //! | [`read_lease`] | answers wait while the writer has no read lease |
-//! | [`calls`], [`patches`], [`symbols`], [`thd`], [`threads`] | the functions that were replaced, what the server exports, and the library's threads |
+//! | [`calls`], [`patches`], [`symbols`], [`plugin_variables`], [`thd`], [`threads`] | the functions that were replaced, what the server exports, and the library's threads |
 //!
 //! Invariants:
-//! - A sync returns when the volume has every change before it, or never: without its instance the server ends at once.
+//! - A sync returns when the volume has every change before it, or never: without its instance the server ends at once. Only that of a
+//!   commit may return earlier.
 //! - The log and the tablespaces are open for reading only, so a write that comes around the library fails.
 //! - The library's own calls come through its functions, too. For files that it does not know, those take no lock.
 
@@ -30,6 +32,7 @@ pub mod accounting;
 pub mod audit;
 pub mod calls;
 pub mod clients;
+pub mod commits;
 pub mod contents;
 pub mod durability;
 pub mod endpoint;
@@ -47,6 +50,7 @@ pub mod names;
 pub mod pages;
 pub mod patches;
 pub mod paths;
+pub mod plugin_variables;
 pub mod read_lease;
 pub mod replication;
 pub mod server;

@@ -14,6 +14,7 @@ use innodb_messages::socket::{LOCAL_CLIENT, REMOTE_CLIENT, RESUMED_CLIENT};
 use login_messages::LoginRules;
 use rustix::io::{Errno, Result};
 
+use crate::commits::dependencies;
 use crate::handles::{Handle, Login};
 use crate::instance::locked;
 use crate::server::server;
@@ -114,11 +115,11 @@ pub fn before_output(handle: c_int) -> Result<()> {
     }
     match kind {
         Some(Handle::Client(..) | Handle::DirectClient) => {
-            server().before_reply();
+            dependencies::before_output();
             read_lease::wait(handle, || false)
         }
         Some(Handle::LocalClient) => {
-            server().before_reply();
+            dependencies::before_output();
             Ok(())
         }
         _ => Ok(()),

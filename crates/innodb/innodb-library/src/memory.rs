@@ -1,8 +1,11 @@
-//! Reports the state of the buffer pool. It runs no SQL, so it does not count as activity.
+//! Reports the state of the buffer pool and the counts of early commits. It runs no SQL, so it does not count as activity.
 
 use std::io::{self, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 
+use innodb_messages::memory::Report;
+
+use crate::commits::{dependencies, groups};
 use crate::server::server;
 use crate::{calls, maintenance};
 
@@ -16,6 +19,10 @@ pub(crate) fn serve(listener: &UnixListener) {
 }
 
 fn answer(mut stream: UnixStream) -> io::Result<()> {
-    let report = maintenance::keep_open().and_then(|_open| server().memory())?;
+    let report = Report {
+        early_commits_count: groups::released_count(),
+        early_waits_count: dependencies::waits_count(),
+        ..maintenance::keep_open().and_then(|_open| server().memory())?
+    };
     stream.write_all(report.encode().as_flattened())
 }

@@ -123,8 +123,9 @@ fn movable_bytes(code: &[u8]) -> Option<usize> {
         // `movq`, `punpcklqdq` and `pxor` between registers.
         [0x66, 0x48..=0x4f, 0x0f, 0x6e, 0xc0..=0xff, ..] => 5,
         [0x66, 0x0f, 0x6c | 0xef, 0xc0..=0xff, ..] => 4,
-        // `lea` from a register with a short offset.
+        // `lea` from a register with a short or a long offset.
         [0x48..=0x4f, 0x8d, operands @ 0x40..=0x7f, ..] if operands & 7 != 4 => 4,
+        [0x48..=0x4f, 0x8d, operands @ 0x80..=0xbf, ..] if operands & 7 != 4 => 7,
         // `endbr64`, and `sub` from the stack pointer.
         [0xf3, 0x0f, 0x1e, 0xfa, ..] | [0x48, 0x83, 0xec, ..] => 4,
         [0x48, 0x81, 0xec, ..] => 7,

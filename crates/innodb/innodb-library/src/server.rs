@@ -3,9 +3,11 @@
 use std::io;
 use std::sync::OnceLock;
 
+use early_release::Tables;
 use innodb_messages::memory::Report;
 
 use crate::calls;
+use crate::thd::Session;
 
 static SERVER: OnceLock<&'static dyn Server> = OnceLock::new();
 
@@ -83,6 +85,9 @@ pub trait Server: Sync {
     /// Opens a local session. It needs a thread that is not the server's, and the server must be open.
     fn in_local_session(&self, work: Work<'_>) -> io::Result<()>;
 
+    /// The session.
+    fn session(&self) -> Option<Session>;
+
     /// The session's user, once it has passed authentication.
     fn authenticated_user(&self) -> Option<Vec<u8>>;
 
@@ -104,11 +109,8 @@ pub trait Server: Sync {
     /// What a surviving session asks about its state. It `is_recalled` if it is to leave at the end of its transaction.
     fn session_state(&self, is_recalled: bool) -> &'static dyn innodb_session::Server;
 
-    /// Returns when the session may answer its client.
-    fn before_reply(&self) {}
-
-    /// The session is about to do something that no rollback undoes.
-    fn before_external_effect(&self) {}
+    /// The tables that have a foreign key or are referenced by one. It needs a thread that is not the server's.
+    fn linked_tables(&self) -> io::Result<Tables>;
 
     /// Lets other sessions run while this one waits.
     fn while_waiting(&self, wait: &mut dyn FnMut()) {

@@ -10,12 +10,21 @@ pub const PROBE_WORDS: usize = 16 << 10;
 /// Each word of a probe is this plus its index.
 pub const PROBE_MARK: u64 = 0x5a5a << 48;
 
+/// `OPTION_NOT_AUTOCOMMIT` and `OPTION_BEGIN`.
+const DEFERRED_COMMIT: u64 = 1 << 19 | 1 << 20;
+/// `OPTION_TABLE_LOCK`.
+const LOCKED_TABLES: u64 = 1 << 21;
+
 /// A `THD`.
 pub type Session = *mut c_void;
 
 // SAFETY: the symbol has this type in mysql/plugin.h.
 static COMMAND: LazyLock<unsafe extern "C" fn(Session) -> c_int> =
     LazyLock::new(|| unsafe { function(c"thd_sql_command") });
+
+// SAFETY: the same.
+static OPTIONS: LazyLock<unsafe extern "C" fn(Session, u64) -> u64> =
+    LazyLock::new(|| unsafe { function(c"thd_test_options") });
 
 /// `SHOW_VAR`. In `com_status_vars`, the value is the offset of a counter.
 #[repr(C)]
@@ -45,6 +54,24 @@ impl Commands {
         // SAFETY: see above.
         numbers.contains(&unsafe { COMMAND(session) })
     }
+}
+
+/// Whether the session is in a transaction block or has autocommit off.
+///
+/// # Safety
+/// The session must be this thread's.
+pub unsafe fn defers_commit(session: Session) -> bool {
+    // SAFETY: see above.
+    unsafe { OPTIONS(session, DEFERRED_COMMIT) != 0 }
+}
+
+/// Whether the session has run `LOCK TABLES`, after which its statements do not lock their tables again.
+///
+/// # Safety
+/// The session must be this thread's.
+pub unsafe fn has_locked_tables(session: Session) -> bool {
+    // SAFETY: see above.
+    unsafe { OPTIONS(session, LOCKED_TABLES) != 0 }
 }
 
 /// The `enum_sql_command` of a kind of statement, which is named as in `SHOW STATUS LIKE 'Com%'`.

@@ -7,6 +7,7 @@
 
 pub mod accounts;
 pub mod comparison;
+pub mod early_release;
 mod frame;
 pub mod maintenance;
 pub mod memory;
@@ -35,6 +36,8 @@ pub mod socket {
     pub const CHANGES: &str = "sockets/changes";
     /// and questions.
     pub const QUESTIONS: &str = "sockets/questions";
+    /// Where MySQL itself takes local clients.
+    pub const MYSQL_SERVER: &str = "sockets/mysql";
     /// Exists only on a reader, which answers a connection with one byte when it shows every commit that was durable before.
     pub const CATCH_UP: &str = "sockets/catch-up";
     /// Where the library takes the endpoint's clients. It sends a byte when it is ready for one, gets the client's socket, and sends

@@ -6,7 +6,6 @@ use compute_innodb::options::{
     self, InstanceSettings, InstanceSource, Owned, buffer_pool_mib, plain_name, plain_options, size,
 };
 use mariadb_messages::AUDIT_FILE;
-pub use mariadb_messages::early_release;
 use mariadb_messages::galera::FREE_SETTINGS;
 use mariadb_programs::Major;
 

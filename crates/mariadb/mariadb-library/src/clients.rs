@@ -6,10 +6,9 @@ use std::os::fd::BorrowedFd;
 use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use innodb_library::clients::note_client;
+use innodb_library::clients::{listens_at, note_client};
 use innodb_library::endpoint::{self, NEXT_CONNECTION_ID};
 use libc::{sockaddr, socklen_t};
-use rustix::net::SocketAddrUnix;
 
 use crate::handles::Handle;
 use crate::instance::instance;
@@ -54,21 +53,12 @@ fn is_for_clients(socket: c_int) -> bool {
     matches!(address.map(SocketAddr::try_from), Ok(Ok(address)) if ports.contains(&c_uint::from(address.port())))
 }
 
-/// Whether this listening socket is MariaDB's Unix socket.
-fn is_for_local_clients(socket: c_int) -> bool {
-    // SAFETY: the socket is open, since it listens.
-    let address = rustix::net::getsockname(unsafe { BorrowedFd::borrow_raw(socket) });
-    let address = address.ok().and_then(|address| SocketAddrUnix::try_from(address).ok());
-    let own = instance().map(|instance| instance.folder.join(mariadb_messages::SERVER_SOCKET));
-    (address.zip(own)).is_some_and(|(address, own)| address.path_bytes() == Some(own.as_os_str().as_encoded_bytes()))
-}
-
 #[unsafe(no_mangle)]
 unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut socklen_t, flags: c_int) -> c_int {
     // SAFETY: the arguments are the caller's.
     let accepted = unsafe { calls::accept4(socket, address, length, flags) };
     NEXT_CONNECTION_ID.take();
-    if 0 <= accepted && is_for_local_clients(socket) {
+    if 0 <= accepted && listens_at(socket, mariadb_messages::SERVER_SOCKET) {
         return note_client(accepted, Handle::LocalClient);
     }
     if accepted < 0 || !IS_LISTENING.load(Ordering::Relaxed) || !is_for_clients(socket) {

@@ -1,30 +1,23 @@
-//! Decides when a commit becomes visible, and holds everything that depends on it until it is durable.
+//! Keeps a commit invisible until it is durable, for [`innodb_library::commits`].
 //!
 //! A transaction is prepared before it is committed, also without a binlog (`innodb`). So it keeps its locks, and stays invisible, during
-//! the one sync that decides it: that of the binlog, or without one that of the prepare (`syncs`). If another transaction waits for those
-//! locks, the sync returns early. Every session therefore notes the tables that it uses (`tracking`), and holds its output until their early
-//! commits are durable (`dependencies`). `docs/internals/early-lock-release.md` has the design.
-//!
-//! Invariants:
-//! - A commit returns only when it is durable.
-//! - Readers and Galera's writers commit like a stock server.
+//! the one sync that decides it: that of the binlog, or without one that of the prepare (`syncs`).
 
-mod dependencies;
 mod foreign_keys;
 mod handlerton;
 mod innodb;
-mod obstacles;
-mod settings;
 mod syncs;
 mod tracking;
 mod xid;
 
-pub(crate) use dependencies::{before_output, suspend as suspend_early_release};
+pub(crate) use foreign_keys::linked_tables;
+use innodb_library::commits::settings;
 use innodb_messages::Role;
-pub(crate) use settings::define_variables;
+use innodb_messages::early_release::{PLUGIN, PLUGIN_DESCRIPTION};
 pub(crate) use syncs::{sync_log, sync_plain_file};
 
 use crate::calls;
+use crate::plugins::{self, DAEMON, Plugin};
 
 /// Must run before MariaDB's `main`.
 pub(crate) fn install(role: Role) {
@@ -39,7 +32,9 @@ pub(crate) fn install(role: Role) {
     }
 }
 
-/// How many commits were released early, and how often sessions have waited for them.
-pub(crate) fn early_counts() -> [u64; 2] {
-    [syncs::released_count(), dependencies::waits_count()]
+/// Must run before MariaDB's `main`.
+pub(crate) fn define_variables() {
+    let mut plugin = Plugin::new(DAEMON, plugins::server_version(), PLUGIN, PLUGIN_DESCRIPTION);
+    plugin.variables = settings::declare();
+    plugins::install(&[plugin]);
 }

@@ -53,8 +53,7 @@ mod thd;
 mod time_zones;
 
 use innodb_library::{
-    accounting, audit, calls, handles, instance, logins, maintenance, patches, paths, read_lease, sessions, setup,
-    symbols, threads,
+    accounting, audit, calls, handles, instance, logins, maintenance, patches, paths, sessions, setup, symbols, threads,
 };
 use innodb_messages::Setup;
 

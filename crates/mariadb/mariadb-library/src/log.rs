@@ -25,13 +25,16 @@ pub(crate) fn begin(end: u64) {
 
 /// Returns when every change so far is durable, and notes how much of the log that includes.
 pub(crate) fn sync(instance: &Instance) {
-    sync_or_until(instance, |_| false);
+    sync_by(|| {
+        instance.sync();
+        true
+    });
 }
 
-/// The same, but it also returns once `is_cut_short`, which gets the number of changes that it waits for.
-pub(crate) fn sync_or_until(instance: &Instance, mut is_cut_short: impl FnMut(u64) -> bool) {
-    let (end, count) = (end(), instance.changes_count());
-    if instance.wait_for_or_until(count, || is_cut_short(count)) {
+/// The same with a wait that may end earlier, and returns whether the changes are durable.
+pub(crate) fn sync_by(wait: impl FnOnce() -> bool) {
+    let end = end();
+    if wait() {
         DURABLE_END.fetch_max(end, Ordering::AcqRel);
     }
 }

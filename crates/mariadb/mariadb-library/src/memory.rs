@@ -9,7 +9,7 @@ use std::ptr::null_mut;
 use innodb_messages::memory::Report;
 
 use crate::plugins::{Show, StatusVariable, built_in, is_named};
-use crate::{commits, symbols};
+use crate::symbols;
 
 /// `SHOW_ARRAY` and `SHOW_FUNC`.
 const ARRAY: c_int = 7;
@@ -38,10 +38,7 @@ pub(crate) fn report() -> io::Result<Report> {
                 .map(|one| one.value.cast::<usize>().read_volatile() as u32)
                 .ok_or_else(unknown)
         };
-        let [early_commits_count, early_waits_count] = commits::early_counts();
         Ok(Report {
-            early_commits_count,
-            early_waits_count,
             total_pages: count(c"buffer_pool_pages_total")?,
             data_pages: count(c"buffer_pool_pages_data")?,
             free_pages: count(c"buffer_pool_pages_free")?,
@@ -50,6 +47,7 @@ pub(crate) fn report() -> io::Result<Report> {
                 .cast_signed()
                 .max(0)
                 .cast_unsigned(),
+            ..Report::default()
         })
     }
 }

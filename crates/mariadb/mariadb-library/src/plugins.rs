@@ -5,6 +5,7 @@
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong, c_void};
 
 pub(crate) use innodb_library::logins::Connection;
+pub(crate) use innodb_library::plugin_variables::{BasicVariable, Variable};
 
 use crate::calls;
 use crate::symbols::find;
@@ -44,23 +45,6 @@ pub(crate) struct Plugin {
     pub(crate) variables: *const *mut Variable,
     version_text: *const c_char,
     maturity: c_uint,
-}
-
-/// The beginning of `MYSQL_PLUGIN_VAR_HEADER`.
-#[repr(C)]
-pub(crate) struct Variable {
-    pub(crate) flags: c_int,
-    pub(crate) name: *const c_char,
-}
-
-/// `DECLARE_MYSQL_SYSVAR_BASIC`.
-#[repr(C)]
-pub(crate) struct BasicVariable<T> {
-    pub(crate) header: Variable,
-    pub(crate) comment: *const c_char,
-    pub(crate) check_and_update: [usize; 2],
-    pub(crate) value: *mut T,
-    pub(crate) default: T,
 }
 
 /// `SHOW_VAR`.

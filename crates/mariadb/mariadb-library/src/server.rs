@@ -7,6 +7,7 @@ use std::io;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
+use early_release::Tables;
 use innodb_library::server::{self, Names, Scope, Server, Statements, Work};
 use innodb_messages::memory::Report;
 
@@ -95,6 +96,10 @@ impl Server for MariaDb {
         local_sessions::run(work)
     }
 
+    fn session(&self) -> Option<Session> {
+        session()
+    }
+
     /// Authentication gives a session the user and the host of an account.
     fn authenticated_user(&self) -> Option<Vec<u8>> {
         let session = session()?;
@@ -147,12 +152,8 @@ impl Server for MariaDb {
         }
     }
 
-    fn before_reply(&self) {
-        commits::before_output();
-    }
-
-    fn before_external_effect(&self) {
-        commits::suspend_early_release();
+    fn linked_tables(&self) -> io::Result<Tables> {
+        commits::linked_tables()
     }
 
     fn while_waiting(&self, wait: &mut dyn FnMut()) {

@@ -5,13 +5,13 @@
 use std::ffi::{CString, c_char, c_uint, c_ulong};
 use std::sync::LazyLock;
 
-pub(crate) use innodb_library::thd::{Commands, PROBE_MARK, PROBE_WORDS, Session, command_number, probe};
+pub(crate) use innodb_library::thd::{
+    Commands, PROBE_MARK, PROBE_WORDS, Session, command_number, defers_commit, probe,
+};
 
 use crate::symbols::function;
 use crate::system_variables::{Variable, built_in, value};
 
-/// `OPTION_NOT_AUTOCOMMIT` and `OPTION_BEGIN`.
-const DEFERRED_COMMIT: u64 = 1 << 19 | 1 << 20;
 /// `CF_IMPLICIT_COMMIT_BEGIN`, which all DDL has.
 const IMPLICIT_COMMIT: c_uint = 1 << 6;
 /// The functions of the server that describe or mark a session.
@@ -50,15 +50,6 @@ pub(crate) static THD: LazyLock<Accessors> = LazyLock::new(|| unsafe {
 
 /// The statements that prepare or end an XA transaction.
 pub(crate) static XA_STEPS: Commands = Commands::named(&[c"xa_prepare", c"xa_commit", c"xa_rollback"]);
-
-/// Whether the session is in a transaction block or has autocommit off.
-///
-/// # Safety
-/// The session must be this thread's.
-pub(crate) unsafe fn defers_commit(session: Session) -> bool {
-    // SAFETY: see above.
-    unsafe { (THD.options)(session, DEFERRED_COMMIT) != 0 }
-}
 
 /// Whether the session's statement begins with an implicit commit.
 ///

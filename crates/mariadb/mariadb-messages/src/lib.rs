@@ -1,7 +1,6 @@
 //! What the library inside MariaDB and the instance process share, beyond the messages of `innodb-messages`.
 
 pub mod accounts;
-pub mod early_release;
 pub mod galera;
 pub mod time_zones;
 

@@ -5,8 +5,6 @@ use crate::settings::Settings;
 
 /// Where in the cluster's directory the library is that MySQL loads.
 pub const LIBRARY: &str = "lib/borealis-mysql.so";
-/// The server's Unix socket, in an instance's folder.
-pub(crate) const SERVER_SOCKET: &str = "sockets/mysql";
 
 /// The configuration of an instance.
 pub type Config = compute_innodb::config::Config<Programs>;

@@ -30,7 +30,9 @@ use compute_innodb::reader::{self, Prepared, Reader, Renewals};
 use compute_innodb::reader_starts::{BinlogDemand, CheckSettings};
 use compute_innodb::resizer::Resizer;
 use compute_innodb::writer::{Library, Sources, Writer};
+use innodb_messages::early_release::INJECTED_BUGS_VARIABLE;
 use innodb_messages::maintenance::INIT_FILE;
+use innodb_messages::socket::MYSQL_SERVER;
 use innodb_messages::{Change, DATA, Role as ServerRole, Setup};
 use mysql_log::file::{self as log_file, FreshLog};
 use server_user::impersonate;
@@ -39,7 +41,7 @@ use units::{EngineId, Lsn, VolumeId};
 use volume::{FlushParts, RecoveredVolume};
 
 use crate::accounts::password_renewal;
-use crate::config::{self, Config, LIBRARY, SERVER_SOCKET};
+use crate::config::{self, Config, LIBRARY};
 use crate::first_start::{ReplicationReset, UUID_FILE};
 use crate::flush::MysqlFlushes;
 use crate::maintenance::{activity, live_settings};
@@ -162,7 +164,7 @@ impl MySql {
             .arg(path_argument("defaults-file", &temporary.join("settings.cnf")))
             .arg(path_argument("datadir", &folder.join(DATA)))
             .arg(path_argument("pid-file", &temporary.join("mysqld.pid")))
-            .arg(path_argument("socket", &folder.join(SERVER_SOCKET)))
+            .arg(path_argument("socket", &folder.join(MYSQL_SERVER)))
             .arg(path_argument("innodb-temp-tablespaces-dir", &temporary))
             .arg(format!("--bind-address={}", config.listen_address))
             .arg(format!("--port={}", config.port))
@@ -178,7 +180,9 @@ impl MySql {
                 lease::VARIABLE,
                 lease::path(&config.directory.join("run"), &config.name),
             )
-            .env("TMPDIR", &temporary);
+            .env("TMPDIR", &temporary)
+            // An isolated server inherits none of Borealis's variables.
+            .envs(std::env::vars_os().filter(|(name, _)| name == INJECTED_BUGS_VARIABLE));
         for (name, _) in supervision::ALLOCATOR {
             command.env_remove(name);
         }

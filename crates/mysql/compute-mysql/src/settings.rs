@@ -29,6 +29,8 @@ innodb_validate_tablespace_paths = OFF
 # A start reads the last binlog and the last relay log from the volume.
 max_binlog_size = 64M
 skip_name_resolve = ON
+# After a crash, a MyISAM table may have rows that its index lacks.
+myisam_recover_options = BACKUP,FORCE
 # Some builds have another default.
 character_set_server = utf8mb4
 ";

@@ -3,13 +3,16 @@
 use std::ffi::{c_int, c_uint};
 use std::net::SocketAddr;
 
+use innodb_library::clients::{listens_at, note_client};
 use innodb_library::contents::borrowed;
+use innodb_library::handles::Handle;
 use innodb_library::instance::instance;
 use innodb_library::replication::{comparison, writer};
 use innodb_library::symbols::find;
 use innodb_library::threads::without_signals;
 use innodb_library::{calls, endpoint, setup};
 use innodb_messages::Role;
+use innodb_messages::socket::MYSQL_SERVER;
 use libc::{sockaddr, socklen_t};
 
 use crate::{functions, local_sessions, session_state};
@@ -53,6 +56,7 @@ unsafe extern "C" fn accept4(socket: c_int, address: *mut sockaddr, length: *mut
     unsafe {
         match calls::accept4(socket, address, length, flags) {
             accepted @ 0.. if port_of(socket).is_some() => endpoint::answer(accepted, address, length, flags),
+            accepted @ 0.. if listens_at(socket, MYSQL_SERVER) => note_client(accepted, Handle::LocalClient),
             other => other,
         }
     }

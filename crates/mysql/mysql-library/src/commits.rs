@@ -1,36 +1,33 @@
-//! Lets a commit with the binlog wait for the volume once.
+//! Keeps a commit invisible until it is durable, for [`innodb_library::commits`].
 //!
-//! MySQL syncs InnoDB's log before it writes a group of transactions to the binlog, which it then syncs. All changes have one order, so
-//! the second sync covers both.
+//! A transaction keeps its locks during the one wait that decides it: the binlog's sync, or else a wait in the middle of InnoDB's commit
+//! (`innodb`).
+
+mod archives;
+mod foreign_keys;
+mod innodb;
+mod tracking;
 
 use std::io;
-use std::sync::LazyLock;
 
-use innodb_library::patches::Stock;
-use innodb_library::symbols::function;
+pub(crate) use foreign_keys::linked_tables;
+use innodb_library::commits::settings;
+use innodb_messages::Role;
+use innodb_messages::early_release::{PLUGIN, PLUGIN_DESCRIPTION};
 
-use crate::thd::{THD, session};
+use crate::plugins;
 
-static SYNC_ENGINES: Stock<unsafe extern "C" fn(bool) -> bool> = Stock::new();
-// SAFETY: the name of the symbol encodes its argument, which says whether to sync.
-static WRITE_LOG: LazyLock<extern "C" fn(bool)> =
-    LazyLock::new(|| unsafe { function(c"_Z24log_buffer_flush_to_diskb") });
-
-/// Must run before MySQL's `main`.
-pub(crate) fn install() -> io::Result<()> {
-    LazyLock::force(&WRITE_LOG);
-    // SAFETY: the process has one thread, and the name of the symbol encodes its argument.
-    unsafe { SYNC_ENGINES.wrap(c"_Z13ha_flush_logsb", sync_engines) }
+/// Must run before MySQL's `main`, and after the other hooks around statements are installed.
+pub(crate) fn install(role: Role) -> io::Result<()> {
+    innodb::skip_syncs_before_the_binlog()?;
+    if role == Role::Reader {
+        return Ok(());
+    }
+    innodb::install()?;
+    tracking::install()
 }
 
-/// Returns whether it has failed. A replica without a binlog of its own also syncs its groups here, and no other sync follows.
-unsafe extern "C" fn sync_engines(is_for_group: bool) -> bool {
-    // SAFETY: the argument is MySQL's, and the session is this thread's.
-    unsafe {
-        if !is_for_group || session().is_none_or(|session| (THD.skips_binlog)(session)) {
-            return SYNC_ENGINES.get()(is_for_group);
-        }
-    }
-    WRITE_LOG(false);
-    false
+/// Must run after MySQL's static data is complete, and before it registers its plugins.
+pub(crate) fn define_variables() {
+    plugins::add_variables(PLUGIN, PLUGIN_DESCRIPTION, settings::declare().cast());
 }

@@ -4,6 +4,7 @@ use std::ffi::{c_int, c_void};
 use std::slice::{from_raw_parts, from_raw_parts_mut};
 
 use innodb_library::calls::{self, told};
+use innodb_library::commits::groups;
 use innodb_library::contents::{self, known, resize, resize_locally, unsigned, write_plain};
 use innodb_library::handles::Handle;
 use innodb_library::instance::Instance;
@@ -118,7 +119,8 @@ fn sync(handle: c_int, call: impl FnOnce() -> c_int) -> c_int {
         Some((_, Handle::Tablespace(_) | Handle::NewTablespace)) => {}
         // Nothing that a reader writes outlives it.
         _ if setup::role() == Some(Role::Reader) => {}
-        Some((instance, Handle::Log | Handle::Written | Handle::Read)) => instance.sync(),
+        Some((instance, Handle::Log)) => instance.sync(),
+        Some((instance, Handle::Written | Handle::Read)) => _ = groups::sync_plain_file(instance),
         _ => return call(),
     }
     0

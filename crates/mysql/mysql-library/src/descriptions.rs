@@ -1,4 +1,4 @@
-//! Makes `mysqld --help --verbose` also describe its options as JSON, because no table of the server does.
+//! Makes `mysqld --help --verbose` also describe its options and the library's as JSON, because no table of the server does.
 
 use std::ffi::{CStr, c_char, c_int, c_ulong, c_void};
 use std::io::{self, Write};
@@ -7,7 +7,7 @@ use innodb_library::calls;
 use innodb_library::patches::Stock;
 use serde_json::{Value, json};
 
-use crate::{refusals, system_variables};
+use crate::{commits, refusals, system_variables};
 
 /// The bits of an option's type that say what its value is.
 const TYPE_MASK: c_ulong = 127;
@@ -37,12 +37,22 @@ struct Choices {
     names: *const *const c_char,
 }
 
+static REGISTER_PLUGINS: Stock<unsafe extern "C" fn(*mut c_int, *mut c_void) -> bool> = Stock::new();
 static PRINT: Stock<unsafe extern "C" fn(*const ServerOption, *mut c_void)> = Stock::new();
 
 /// Must run before MySQL's `main`.
 pub(crate) fn install() -> io::Result<()> {
-    // SAFETY: the process has one thread, and the name of the symbol encodes its arguments.
-    unsafe { PRINT.wrap(c"_Z21my_print_variables_exPK9my_optionP8_IO_FILE", print) }
+    // SAFETY: the process has one thread, and the names of the symbols encode their arguments.
+    unsafe {
+        REGISTER_PLUGINS.wrap(c"_Z40plugin_register_builtin_and_init_core_sePiPPc", register_plugins)?;
+        PRINT.wrap(c"_Z21my_print_variables_exPK9my_optionP8_IO_FILE", print)
+    }
+}
+
+unsafe extern "C" fn register_plugins(arguments_count: *mut c_int, arguments: *mut c_void) -> bool {
+    commits::define_variables();
+    // SAFETY: the arguments are MySQL's.
+    unsafe { REGISTER_PLUGINS.get()(arguments_count, arguments) }
 }
 
 /// Writes the descriptions as one line to the standard error.

@@ -7,7 +7,7 @@
 //! | `tablespaces` | reads and writes of pages, and how a file becomes a tablespace |
 //! | `index_builds` | which pages InnoDB changes without redo |
 //! | `validation` | a shorter start with many tablespaces |
-//! | `commits` | one wait for a commit with the binlog |
+//! | `commits` | when a commit becomes visible, and what has to wait until it is durable |
 //! | `refusals` | statements and settings that would bypass the volume |
 //! | `statements`, `replication` | the hooks around each statement, and what keeps readers equal to the writer |
 //! | `clients`, `logins`, `session_state` | the endpoint's clients, their authentication, and what they take to the next server |
@@ -75,11 +75,11 @@ fn install(setup: &Setup) -> io::Result<()> {
     session_state::install();
     index_builds::install()?;
     validation::install()?;
-    commits::install()?;
     refusals::install()?;
     statements::install()?;
     logins::install()?;
-    replication::install(setup)
+    replication::install(setup)?;
+    commits::install(setup.role)
 }
 
 /// MySQL enters its data directory after its static data is complete, and before it registers its plugins.
@@ -90,6 +90,7 @@ unsafe extern "C" fn chdir(path: *const c_char) -> c_int {
         FIRST.call_once(|| {
             refusals::protect_settings();
             logins::install_plugins();
+            commits::define_variables();
             if role == Role::Reader {
                 system_variables::show_read_only();
             }

@@ -5,6 +5,8 @@ use std::ffi::{CStr, c_char, c_int, c_uint, c_void};
 use innodb_library::calls;
 use innodb_library::symbols::find;
 
+/// `MYSQL_DAEMON_PLUGIN`.
+const DAEMON: c_int = 3;
 /// The number of all permissive licenses.
 const PERMISSIVE_LICENSE: c_int = 2;
 
@@ -27,10 +29,42 @@ pub(crate) struct Plugin {
 }
 
 /// Adds a plugin. Must run after MySQL's static data is complete, and before it registers its plugins.
-///
-/// The list of built-in modules has no free place, so the declaration of the CSV engine is replaced by one of both plugins.
 pub(crate) fn add(kind: c_int, descriptor: *mut c_void, name: &'static CStr, description: &'static CStr) {
-    let csv = find::<Plugin>(c"builtin_csv_plugin");
+    append(Plugin::new(kind, descriptor, name, description));
+}
+
+/// The same for one that only has system variables.
+pub(crate) fn add_variables(name: &'static CStr, description: &'static CStr, variables: *const c_void) {
+    // SAFETY: the declaration is static data. The descriptors of a storage engine and of a daemon both have only the server's version.
+    let descriptor = unsafe { (*csv()).descriptor };
+    append(Plugin {
+        variables,
+        ..Plugin::new(DAEMON, descriptor, name, description)
+    });
+}
+
+impl Plugin {
+    fn new(kind: c_int, descriptor: *mut c_void, name: &'static CStr, description: &'static CStr) -> Plugin {
+        Plugin {
+            kind,
+            descriptor,
+            name: name.as_ptr(),
+            author: c"Borealis".as_ptr(),
+            description: description.as_ptr(),
+            license: PERMISSIVE_LICENSE,
+            version: 0x0100,
+            // SAFETY: all fields are numbers or pointers.
+            ..unsafe { std::mem::zeroed() }
+        }
+    }
+}
+
+fn csv() -> *mut Plugin {
+    find(c"builtin_csv_plugin")
+}
+
+/// The list of built-in modules has no free place, so the declarations of the CSV engine's module are replaced by a longer copy.
+fn append(plugin: Plugin) {
     // SAFETY: both lists are static, writable data that ends with null, and the process has one thread. Zeros end a module.
     unsafe {
         let places = [c"mysql_mandatory_plugins", c"mysql_optional_plugins"].map(find::<*mut Plugin>);
@@ -39,19 +73,14 @@ pub(crate) fn add(kind: c_int, descriptor: *mut c_void, name: &'static CStr, des
                 .map(move |index| list.add(index))
                 .take_while(|place| !(**place).is_null())
         });
-        let Some(place) = places.find(|place| **place == csv) else {
+        let Some(place) = places.find(|place| (***place).name == (*csv()).name) else {
             calls::end("this MySQL has no built-in CSV engine")
         };
-        let own = Plugin {
-            kind,
-            descriptor,
-            name: name.as_ptr(),
-            author: c"Borealis".as_ptr(),
-            description: description.as_ptr(),
-            license: PERMISSIVE_LICENSE,
-            version: 0x0100,
-            ..std::mem::zeroed()
-        };
-        *place = Box::into_raw(Box::new([*csv, own, std::mem::zeroed()])).cast();
+        let earlier = (0..)
+            .map(|index| *(*place).add(index))
+            .take_while(|earlier| !earlier.descriptor.is_null());
+        *place = Vec::from_iter(earlier.chain([plugin, std::mem::zeroed()]))
+            .leak()
+            .as_mut_ptr();
     }
 }

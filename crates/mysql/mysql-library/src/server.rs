@@ -5,6 +5,7 @@ use std::io;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, Ordering};
 
+use early_release::Tables;
 use innodb_library::audit;
 use innodb_library::server::{self, Names, Scope, Server, Statements, Work};
 use innodb_library::symbols::{find, function};
@@ -12,8 +13,8 @@ use innodb_messages::memory::Report;
 use innodb_page::PAGE_BYTES;
 
 use crate::session_state::{self, Current};
-use crate::thd::{self, THD, name, session};
-use crate::{local_sessions, system_variables};
+use crate::thd::{self, Session, THD, name, session};
+use crate::{commits, local_sessions, system_variables};
 
 static STATEMENTS: Statements = Statements {
     // With readers, the library sends the statements to the binlog all the same.
@@ -99,6 +100,10 @@ impl Server for MySql {
         local_sessions::run(work)
     }
 
+    fn session(&self) -> Option<Session> {
+        session()
+    }
+
     fn authenticated_user(&self) -> Option<Vec<u8>> {
         (!name(c"priv_user").is_empty() || !name(c"priv_host").is_empty()).then(|| name(c"user").to_vec())
     }
@@ -134,5 +139,9 @@ impl Server for MySql {
         } else {
             &Current { is_recalled: false }
         }
+    }
+
+    fn linked_tables(&self) -> io::Result<Tables> {
+        commits::linked_tables()
     }
 }

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::ffi::c_int;
 use std::io;
 
+use innodb_library::commits::dependencies;
 use innodb_library::patches::Stock;
 use innodb_library::server::Scope;
 use innodb_library::{growth, sessions, setup};
@@ -108,7 +109,7 @@ unsafe extern "C" fn assign(variable: &Variable, session: Session, assignment: *
         return true;
     }
     match (is_global, is_readable) {
-        (true, _) => {}
+        (true, _) => dependencies::suspend(),
         (false, true) => sessions::note_assigned(name.as_bytes()),
         (false, false) => sessions::pin(PinReason::Setting),
     }

@@ -7,6 +7,7 @@ use std::sync::Mutex;
 
 use innodb_library::calls;
 use innodb_library::instance::locked;
+use innodb_library::plugin_variables::BasicVariable;
 use innodb_library::server::Scope;
 use innodb_library::symbols::{find, function};
 
@@ -21,17 +22,10 @@ const SYSTEM_VARIABLE: c_int = 17;
 /// The room for a value that is no string, with some to spare.
 const SHOWN_BYTES: usize = 2048;
 const INNODB_PREFIX: &str = "innodb_";
+const OWN_PREFIX: &str = "borealis_";
 
-/// The beginning of a plugin's variable.
-#[repr(C)]
-struct PluginVariable {
-    flags: c_int,
-    name: *const c_char,
-    comment_check_and_update: [usize; 3],
-    /// These two are for a Boolean without a value of each session.
-    value: *mut bool,
-    default: bool,
-}
+/// The declaration of a plugin's variable. Only a Boolean without a value of each session has the last two fields.
+type PluginVariable = BasicVariable<bool>;
 
 /// The beginning of a variable as the server has it.
 #[repr(C)]
@@ -93,8 +87,8 @@ static SYMBOLS: LazyLock<Symbols> = LazyLock::new(|| unsafe {
         lock: find::<()>(c"LOCK_global_system_variables").expose_provenance(),
     }
 });
-/// The addresses of those of InnoDB's variables that were ever assigned. Other plugins may be uninstalled.
-static OF_INNODB: Mutex<Vec<(String, usize)>> = Mutex::new(Vec::new());
+/// The addresses of those of InnoDB's and the library's variables that were ever assigned. Other plugins may be uninstalled.
+static OF_BUILT_IN_PLUGINS: Mutex<Vec<(String, usize)>> = Mutex::new(Vec::new());
 
 /// Looks up the server's symbols.
 pub(crate) fn install() {
@@ -109,8 +103,8 @@ impl Variable {
 
     /// It is about to be assigned. Returns whether [`text`] can read it.
     pub(crate) fn remember(&self, name: &str) -> bool {
-        if lookup(name).is_none() && name.starts_with(INNODB_PREFIX) {
-            locked(&OF_INNODB).push((name.to_owned(), std::ptr::from_ref(self).expose_provenance()));
+        if lookup(name).is_none() && (name.starts_with(INNODB_PREFIX) || name.starts_with(OWN_PREFIX)) {
+            locked(&OF_BUILT_IN_PLUGINS).push((name.to_owned(), std::ptr::from_ref(self).expose_provenance()));
         }
         lookup(name).is_some()
     }
@@ -122,15 +116,15 @@ fn of_server(name: &str) -> Option<NonNull<Variable>> {
 }
 
 fn lookup(name: &str) -> Option<usize> {
-    let of_innodb = || {
-        locked(&OF_INNODB)
+    let of_plugin = || {
+        locked(&OF_BUILT_IN_PLUGINS)
             .iter()
             .find(|(known, _)| known == name)
             .map(|(_, address)| *address)
     };
     of_server(name)
         .map(|variable| variable.as_ptr().expose_provenance())
-        .or_else(of_innodb)
+        .or_else(of_plugin)
 }
 
 /// The address of a variable of the server itself. It exists only once MySQL has started.
@@ -180,7 +174,7 @@ pub(crate) fn text(name: &str, scope: Scope) -> Option<Vec<u8>> {
     }
 }
 
-/// Whether `SET GLOBAL` can change a variable of the server or of InnoDB.
+/// Whether `SET GLOBAL` can change a variable of the server, of InnoDB or of the library.
 pub(crate) fn is_dynamic(name: &str) -> bool {
     let of_innodb = name
         .strip_prefix(INNODB_PREFIX)
@@ -188,7 +182,8 @@ pub(crate) fn is_dynamic(name: &str) -> bool {
     // SAFETY: the variables are static data.
     unsafe {
         of_server(name).is_some_and(|variable| variable.as_ref().flags & READ_ONLY == 0)
-            || of_innodb.is_some_and(|variable| (*variable).flags & READ_ONLY_OF_PLUGIN == 0)
+            || name.starts_with(OWN_PREFIX)
+            || of_innodb.is_some_and(|variable| (*variable).header.flags & READ_ONLY_OF_PLUGIN == 0)
     }
 }
 
@@ -201,7 +196,7 @@ fn find_of_innodb(name: &[u8]) -> Option<*mut PluginVariable> {
         let mut variables = (0..)
             .map(|index| *first.add(index))
             .take_while(|variable| !variable.is_null());
-        variables.find(|variable| CStr::from_ptr((**variable).name).to_bytes() == name)
+        variables.find(|variable| CStr::from_ptr((**variable).header.name).to_bytes() == name)
     }
 }
 
@@ -213,7 +208,7 @@ fn of_innodb(name: &CStr) -> *mut PluginVariable {
 /// Makes one of InnoDB's variables read-only, before MySQL registers it. Its name has no prefix.
 pub(crate) fn protect_of_innodb(name: &CStr) {
     // SAFETY: the variables are writable, and the process has one thread.
-    unsafe { (*of_innodb(name)).flags |= READ_ONLY_OF_PLUGIN }
+    unsafe { (*of_innodb(name)).header.flags |= READ_ONLY_OF_PLUGIN }
 }
 
 /// Gives `@@innodb_read_only` a value of its own. InnoDB itself stays writable, because a reader applies the binlog.

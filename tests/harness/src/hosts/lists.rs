@@ -28,6 +28,8 @@ pub struct Lists {
 #[derive(Default)]
 struct Record {
     is_stopped: bool,
+    /// MySQL has no `RETURNING`, so only the readers see its values.
+    has_returning: bool,
     next_element: u64,
     acknowledged: BTreeSet<u64>,
     failed: BTreeSet<u64>,
@@ -71,7 +73,11 @@ impl Lists {
     /// Creates the table `lists.list`, and starts the clients.
     pub fn start(network: &Network) -> Result<Lists> {
         network.sql("CREATE SCHEMA lists; CREATE TABLE lists.list (id bigint PRIMARY KEY, elements text)")?;
-        let record = Arc::<Mutex<Record>>::default();
+        let has_returning = !network.sql("SELECT version()")?.starts_with("8.");
+        let record = Arc::new(Mutex::new(Record {
+            has_returning,
+            ..Record::default()
+        }));
         let start = |number| {
             let (network, record) = (network.clone(), record.clone());
             let step = if number < APPENDERS_COUNT { append } else { read };
@@ -156,8 +162,13 @@ fn append(connection: &mut Connection, record: &Mutex<Record>) -> Result<()> {
         Connection::Mariadb { .. } => "ON DUPLICATE KEY UPDATE elements = CONCAT(elements, VALUES(elements))",
     };
     let list = list_of(element);
+    let returning = if locked(record).has_returning {
+        "RETURNING id, elements"
+    } else {
+        ""
+    };
     match connection.sql(&format!(
-        "INSERT INTO lists.list VALUES ({list}, '{element},') {update} RETURNING id, elements"
+        "INSERT INTO lists.list VALUES ({list}, '{element},') {update} {returning}"
     )) {
         Ok(answer) => {
             locked(record).acknowledged.insert(element);

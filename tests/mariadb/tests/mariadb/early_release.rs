@@ -104,7 +104,7 @@ fn nothing_that_depends_on_an_early_commit_leaves_before_it_is_durable() -> Resu
     wait_for_metric(&cluster, "instance_early_commits_total", 1)?;
     let file = "../temporary/copied.txt";
     let signal = "BEGIN NOT ATOMIC DECLARE n INT DEFAULT 2000 + peek(); ROLLBACK; SIGNAL SQLSTATE '45000' SET MYSQL_ERRNO = n; END";
-    let probes: [(&str, &str, Result<&str, u16>); 14] = [
+    let probes: [(&str, &str, Result<&str, u16>); 15] = [
         ("", READ, Ok("2")),
         ("BEGIN", READ, Ok("2")),
         (PROVISIONAL, READ, Ok("2")),
@@ -126,6 +126,7 @@ fn nothing_that_depends_on_an_early_commit_leaves_before_it_is_durable() -> Resu
         ),
         ("", "SET GLOBAL max_connect_errors = 1000 + peek()", Ok("")),
         ("", &format!("SELECT n FROM hot INTO OUTFILE '{file}'"), Ok("")),
+        ("", "SELECT GET_LOCK(CONCAT(peek()), 0)", Ok("1")),
         ("", "CHECKSUM TABLE missing", Ok("d.missing\tNULL")),
     ];
     let connections = Result::<Vec<_>>::from_iter(probes.iter().map(|(setup, ..)| connect(&cluster, setup)))?;
@@ -152,6 +153,7 @@ fn nothing_that_depends_on_an_early_commit_leaves_before_it_is_durable() -> Resu
     let effects =
         format!("SELECT n, (SELECT COUNT(*) FROM d.scratch), @@max_connect_errors, LOAD_FILE('{file}') FROM d.other");
     assert_eq!(sql(&cluster, &effects)?, "7\t0\t100\tNULL");
+    assert_eq!(sql(&cluster, "SELECT IS_FREE_LOCK('2')")?, "1");
     ensure!(!(running.iter().chain([&commit, &waiter, &rollback, &local])).any(Running::is_finished));
 
     order_nodes(&cluster, "start")?;
@@ -248,6 +250,23 @@ fn a_commit_is_invisible_until_it_is_durable_and_any_next_server_finishes_it() -
     assert_eq!(sql(&cluster, "SELECT n FROM d.other")?, "7");
     order_nodes(&cluster, "start")?;
     assert_eq!(finish(commit)?, Ok(vec![]));
+
+    let inserter = connect(
+        &cluster,
+        "CREATE TABLE plain (n INT) ENGINE = MyISAM; SELECT n FROM plain",
+    )?;
+    order_nodes(&cluster, "pause")?;
+    let insertion = start(inserter, "INSERT INTO plain VALUES (5)");
+    let file = cluster.directory().join("instances/instance-1/data/d/plain.MYD");
+    cluster.wait_for("the row", SOON, |_| Ok(std::fs::metadata(&file)?.len() != 0))?;
+    let read = start(connect(&cluster, "")?, "SELECT n FROM plain");
+    wait_until_shown(&cluster, "info = 'SELECT n FROM plain'")?;
+    ensure!(!insertion.is_finished() && !read.is_finished());
+    order_nodes(&cluster, "start")?;
+    assert_eq!(
+        [finish(insertion)?, finish(read)?],
+        [Ok(vec![]), Ok(vec!["5".to_owned()])]
+    );
 
     let alterations =
         "CREATE INDEX i ON d.other (n); OPTIMIZE TABLE d.other; DROP INDEX i ON d.other; ALTER TABLE d.other FORCE";

@@ -18,6 +18,7 @@ use super::channel::{SharedFile, SocketChannel, is_ready};
 use super::openssl::Evp;
 use super::shutdown::is_shutting_down;
 use crate::calls::{self, checked, errno_of};
+use crate::commits::dependencies;
 use crate::handles::Handle;
 use crate::instance::locked;
 use crate::server::server;
@@ -199,7 +200,7 @@ impl Client {
     }
 
     pub(super) fn write(&self, bytes: &[u8]) -> Result<usize> {
-        server().before_reply();
+        dependencies::before_output();
         let written = self.with_session(|session, server| session.write(bytes, server));
         written.ok_or(Errno::BADF)?.map_err(|error| errno_of(&error))
     }

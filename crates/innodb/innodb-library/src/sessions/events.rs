@@ -7,7 +7,7 @@ use super::channel::SocketChannel;
 use super::client::{ASSIGNED, Client, FINGERPRINT};
 use super::openssl::Evp;
 use crate::audit;
-use crate::server::server;
+use crate::commits::dependencies;
 
 fn with_session<R>(action: impl FnOnce(&mut Session<SocketChannel>) -> R) -> Option<R> {
     Client::own()?.with_session(|session, _| action(session))
@@ -30,7 +30,7 @@ pub fn is_of_custom_endpoint() -> bool {
 
 /// The running statement is about to do something that no rollback undoes, so its transaction must not end with a retryable error.
 pub fn before_external_effect() {
-    server().before_external_effect();
+    dependencies::suspend();
     with_session(Session::note_lasting_effect);
 }
 

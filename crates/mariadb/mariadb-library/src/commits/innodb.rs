@@ -11,9 +11,11 @@ use std::io;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
+use innodb_library::commits::{dependencies, groups};
+
 use super::handlerton::{Handlerton, Hook};
 use super::xid::{Xid, XidField};
-use super::{dependencies, syncs, tracking};
+use super::{syncs, tracking};
 use crate::instance::instance;
 use crate::patches::Stock;
 use crate::plugins::{self, Init};
@@ -195,7 +197,7 @@ impl Hook<Session, bool> for Prepare {
 unsafe extern "C" fn write_to_binlog(binlog: *mut c_void, entry: *mut c_void) -> bool {
     let needed = dependencies::dependency();
     // SAFETY: the arguments are MariaDB's.
-    let (has_failed, own) = syncs::as_member(|| unsafe { WRITE_TO_BINLOG.get()(binlog, entry) });
+    let (has_failed, own) = groups::as_member_in_binlog(|| unsafe { WRITE_TO_BINLOG.get()(binlog, entry) });
     wait(own, needed);
     if STAGE.get() == Stage::Prepared && !has_failed {
         STAGE.set(Stage::InBinlog);
@@ -236,7 +238,7 @@ unsafe fn prepare_and_commit(session: Session, is_whole: bool) -> u64 {
     unsafe {
         let prepare = || (server().xid).with_own_xid(session, || stock().prepare(session, is_whole));
         let (error, own) = if syncs::do_prepares_decide() {
-            syncs::as_member(prepare)
+            groups::as_member(prepare)
         } else {
             // Another transaction's prepare may have skipped the sync of this one.
             let error = prepare();

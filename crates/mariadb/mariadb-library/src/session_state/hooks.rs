@@ -5,16 +5,17 @@
 use std::ffi::{c_char, c_int, c_uint, c_ulong, c_void};
 use std::io;
 
+use innodb_library::commits::dependencies;
 use innodb_library::endpoint::NEXT_CONNECTION_ID;
 use innodb_library::sessions::{self, before_external_effect, note_assigned};
 use innodb_session::PinReason;
 
 use super::state;
+use crate::calls;
 use crate::patches::Stock;
 use crate::symbols::function;
 use crate::system_variables::Text;
 use crate::tables::{self, Kind};
-use crate::{calls, commits};
 
 /// `SHOW_OPT_GLOBAL`.
 const GLOBAL_SCOPE: c_int = 2;
@@ -125,7 +126,7 @@ unsafe extern "C" fn assign(variable: *const Variable, session: Opaque, assignme
     // SAFETY: the arguments are the caller's.
     unsafe {
         if (*assignment).scope == GLOBAL_SCOPE {
-            commits::suspend_early_release();
+            dependencies::suspend();
         } else {
             note_assigned((*variable).name.bytes());
         }

@@ -13,10 +13,11 @@ use compute_innodb::maintenance::live_options::{
 };
 use compute_innodb::maintenance::{Session, literal};
 use compute_innodb::process::path_argument;
+use innodb_messages::Setup;
 use server_user::impersonate;
 
 use super::procedures;
-use crate::config::{self, Config};
+use crate::config::{self, Config, LIBRARY};
 use crate::settings::{FILE, Settings};
 
 /// The option whose system variable has another name, and that name.
@@ -33,7 +34,9 @@ fn trial(config: &Config, settings: &Settings, arguments: &[&str]) -> io::Result
     impersonate(|| files::make(&scratch))?;
     make_file(&scratch.join(FILE))?.write_all(&settings.file(&config.memory))?;
     server_user::share_settings()?;
-    let output = server_user::command(&config.server.mysqld)
+    // The library adds its own variables.
+    let output = server_user::command_with_preload(&config.server.mysqld, LIBRARY)
+        .env(Setup::VARIABLE, Setup::TRIAL)
         .arg(path_argument("defaults-file", &scratch.join(FILE)))
         .arg(path_argument("datadir", &scratch))
         .args(arguments)

@@ -9,7 +9,6 @@ use anyhow::{Result, ensure};
 use cluster_records::layout::Layout;
 use compute_mariadb::maintenance::option_name;
 use compute_mariadb::programs::Programs;
-use compute_mariadb::settings::early_release::{PERMISSION, PROVISIONAL, Switch};
 use compute_mariadb::settings::{AUDIT_PREFIX, refusal};
 use compute_mariadb::time_zones::Zone;
 use compute_postgresql::managed_settings::lines;
@@ -17,6 +16,7 @@ use compute_postgresql::settings::parallel_query;
 use control_api::audit::SqlClass;
 use control_api::parameters::{DataType, Definition, Parameters};
 use control_api::{fail, require};
+use innodb_messages::early_release::{PERMISSION, PROVISIONAL, Switch};
 
 use super::audit;
 use crate::engines::option_files::parameters::{check_value, is_of_host};

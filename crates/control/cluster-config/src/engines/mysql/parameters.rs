@@ -33,10 +33,11 @@ const NOT_PARAMETERS: [&str; 9] = [
 ];
 /// The beginnings of the options of plugins that no cluster runs.
 const UNUSED_PLUGINS: [&str; 2] = ["mysqlx", "ndb"];
+const LIBRARY_LINK: &str = "./library.so";
 
 pub(super) struct Rules {
     pub(super) programs: Programs,
-    /// With the library, the server also describes its options.
+    /// With the library, the server also describes its options, and knows those of the library.
     pub(super) library: PathBuf,
 }
 
@@ -50,8 +51,18 @@ impl Rules {
             .arg(format!("--defaults-file={}", file.display()))
             .arg(format!("--datadir={}", scratch.display()));
         command.args(["--help", "--verbose"]);
+        // The loader would split a path with a blank.
+        compute::files::remove(&scratch.join(LIBRARY_LINK))?;
+        std::os::unix::fs::symlink(&self.library, scratch.join(LIBRARY_LINK))?;
+        command
+            .env("LD_PRELOAD", LIBRARY_LINK)
+            .env(Setup::VARIABLE, Setup::TRIAL);
         Ok(command)
     }
+}
+
+fn is_description(line: &str) -> bool {
+    line.starts_with("[{")
 }
 
 impl ParameterRules for Rules {
@@ -65,17 +76,8 @@ impl ParameterRules for Rules {
     }
 
     fn definitions(&self, scratch: &Path, _: &Path) -> Result<Vec<Definition>> {
-        // The loader would split a path with a blank.
-        std::os::unix::fs::symlink(&self.library, scratch.join("library.so"))?;
-        let mut command = self.trial(scratch, &Parameters::new())?;
-        let (help, log) = run_trial(
-            command
-                .env("LD_PRELOAD", "./library.so")
-                .env(Setup::VARIABLE, Setup::TRIAL),
-            scratch,
-            "",
-        )?;
-        let described = log.lines().find(|line| line.starts_with("[{"));
+        let (help, log) = run_trial(&mut self.trial(scratch, &Parameters::new())?, scratch, "")?;
+        let described = log.lines().find(|line| is_description(line));
         let (help, described) = help
             .zip(described)
             .with_context(|| format!("mysqld has failed: {log}"))?;
@@ -119,6 +121,7 @@ impl ParameterRules for Rules {
 
     fn objections(&self, parameters: &Parameters, scratch: &Path, _: &Path) -> Result<Vec<String>> {
         let (output, log) = run_trial(&mut self.trial(scratch, parameters)?, scratch, "")?;
+        let log = Vec::from_iter(log.lines().filter(|line| !is_description(line))).join("\n");
         // The server only warns of a value that is out of range.
         let lines = log
             .lines()

@@ -17,8 +17,9 @@ use crate::server::process_local::ProcessLocal;
 use crate::server::{builtin_functions, lists, process, self_check};
 
 /// The beginnings of the C names of the built-in functions that show whether a transaction has committed, use large objects, or make
-/// a value visible without a commit.
-const BUILT_INS: &str = "be_lo currtid pg_current_snapshot pg_export_snapshot pg_last_committed_xact pg_xact_ setval";
+/// a value visible without a commit, as the key of an advisory lock is.
+const BUILT_INS: &str = "be_lo currtid pg_advisory_ pg_current_snapshot pg_export_snapshot pg_last_committed_xact pg_try_advisory_ \
+                         pg_xact_ setval";
 /// These utility statements reach tables only through the executor.
 const TRACKED_STATEMENTS: [NodeTag; 18] = [
     NodeTag::T_TransactionStmt,

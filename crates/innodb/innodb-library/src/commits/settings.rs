@@ -1,6 +1,6 @@
 //! The system variables of early lock release.
 //!
-//! Source: include/mysql/plugin.h of MariaDB 10.11.
+//! Source: include/mysql/plugin.h of MariaDB 10.11 and MySQL 8.4, which declare them alike.
 
 use std::ffi::{c_char, c_int};
 use std::ptr::null_mut;
@@ -8,9 +8,9 @@ use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 
 use early_release::config::NO_WAIT_BUG;
-use mariadb_messages::early_release::{INJECTED_BUGS_VARIABLE, PERMISSION, PLUGIN, PROVISIONAL};
+use innodb_messages::early_release::{INJECTED_BUGS_VARIABLE, PERMISSION, PROVISIONAL};
 
-use crate::plugins::{self, BasicVariable, DAEMON, Plugin, Variable};
+use crate::plugin_variables::{BasicVariable, Variable};
 use crate::thd::Session;
 
 /// `PLUGIN_VAR_BOOL` and `PLUGIN_VAR_OPCMDARG`.
@@ -32,8 +32,8 @@ struct SessionVariable {
 static IS_PERMITTED: AtomicBool = AtomicBool::new(PERMISSION.default);
 static PROVISIONAL_VARIABLE: AtomicPtr<SessionVariable> = AtomicPtr::new(null_mut());
 
-/// Must run before MariaDB's `main`.
-pub(crate) fn define_variables() {
+/// Returns the list of variables for the declaration of a plugin. Must run once, before the server registers its plugins.
+pub fn declare() -> *const *mut Variable {
     let permission = Box::into_raw(Box::new(BasicVariable {
         header: Variable {
             flags: BOOLEAN,
@@ -56,10 +56,7 @@ pub(crate) fn define_variables() {
         resolve: None,
     }));
     PROVISIONAL_VARIABLE.store(provisional, Ordering::Release);
-    let description = c"The system variables of Borealis";
-    let mut plugin = Plugin::new(DAEMON, plugins::server_version(), PLUGIN, description);
-    plugin.variables = vec![permission.cast(), provisional.cast(), null_mut()].leak().as_ptr();
-    plugins::install(&[plugin]);
+    vec![permission.cast(), provisional.cast(), null_mut()].leak().as_ptr()
 }
 
 /// Whether commits may release their locks early.

@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use early_release::{Marks, Session, Tables};
 
-use super::settings;
+use super::{other_engines, settings};
 use crate::audit;
 use crate::instance::instance;
-use crate::thd::{THD, defers_commit};
+use crate::server::server;
+use crate::thd::defers_commit;
 
 pub(super) static MARKS: Marks = Marks::new();
 static WAITS_COUNT: AtomicU64 = AtomicU64::new(0);
@@ -27,7 +28,7 @@ fn durable() -> u64 {
     instance().map_or(0, |instance| instance.durability.count())
 }
 
-pub(super) fn waits_count() -> u64 {
+pub(crate) fn waits_count() -> u64 {
     WAITS_COUNT.load(Ordering::Relaxed)
 }
 
@@ -43,7 +44,7 @@ pub(super) fn note_table(table: u64, may_write: bool) {
 }
 
 /// The tables that the transaction may have written.
-pub(super) fn written() -> Tables {
+pub fn written() -> Tables {
     SESSION.with_borrow(|session| session.written)
 }
 
@@ -51,28 +52,28 @@ pub(super) fn set_written(tables: Tables) {
     SESSION.with_borrow_mut(|session| session.written = tables);
 }
 
-pub(super) fn set_settled(is_settled: bool) {
+/// The session's last use of InnoDB was a commit that has waited for the volume, or was not.
+pub fn set_settled(is_settled: bool) {
     IS_SETTLED.set(is_settled);
 }
 
 /// The position that covers everything that this thread has read, unless that is durable.
-pub(super) fn dependency() -> Option<u64> {
+pub fn dependency() -> Option<u64> {
     SESSION.with_borrow(|session| session.dependency(&MARKS, durable()))
 }
 
 /// Precedes each send to a client.
 pub(crate) fn before_output() {
+    other_engines::wait();
     if dependency().is_some() && !replies_provisionally() {
         wait();
     }
 }
 
 fn replies_provisionally() -> bool {
-    let session = (THD.current)();
     // SAFETY: the session is this thread's.
-    !session.is_null()
-        && written() != Tables::NONE
-        && unsafe { defers_commit(session) && settings::has_opted_in(session) }
+    let has_asked = |session| unsafe { defers_commit(session) && settings::has_opted_in(session) };
+    written() != Tables::NONE && server().session().is_some_and(has_asked)
 }
 
 /// Waits until everything that this thread has read is durable. `KILL` does not end the wait, because the error would follow the results.
@@ -85,7 +86,7 @@ fn wait() {
 }
 
 /// Waits until the early commits of other sessions are durable up to this position.
-pub(super) fn wait_for_others(needed: u64) {
+pub fn wait_for_others(needed: u64) {
     if let Some(instance) = instance().filter(|_| durable() < needed && !settings::has_injected_bug()) {
         WAITS_COUNT.fetch_add(1, Ordering::Relaxed);
         instance.wait_for(needed);
@@ -93,7 +94,7 @@ pub(super) fn wait_for_others(needed: u64) {
 }
 
 /// Makes every commit durable before it is visible, from now until the end of this statement.
-pub(crate) fn suspend() {
+pub fn suspend() {
     let needed = match is_in_statement() {
         true => SESSION.with_borrow_mut(|session| session.suspend(&MARKS)),
         false => MARKS.latest(),
@@ -104,7 +105,8 @@ pub(crate) fn suspend() {
     }
 }
 
-pub(super) fn is_suspending() -> bool {
+/// Whether this thread's statement has suspended early release.
+pub fn is_suspending() -> bool {
     SESSION.with_borrow(Session::is_suspending)
 }
 
@@ -120,6 +122,7 @@ pub(super) fn within_statement(run: impl FnOnce() -> bool, before_end: impl FnOn
     if is_in_statement() {
         return;
     }
+    other_engines::end_statement();
     before_end();
     SESSION.with_borrow_mut(|session| {
         // Otherwise the reply to a commit would also wait for the next one.

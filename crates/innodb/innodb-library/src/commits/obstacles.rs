@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::dependencies::{self, MARKS};
 use crate::instance::locked;
+use crate::server::{Scope, server};
 use crate::symbols::find;
-use crate::system_variables::{self, Scope};
-use crate::thd::Session;
 
-/// The beginnings of the names of MariaDB's own libraries that neither read rows nor send them to another server.
-const CONTAINED: &str = "auth_ cracklib_password_check disks locales metadata_lock_info password_reuse_check provider_ \
-                         query_response_time server_audit simple_password_check sql_errlog type_mysql_json wsrep_info";
+/// The beginnings of the names of the servers' own libraries that neither read rows nor send them to another server.
+const CONTAINED: &str = "auth_ component_log_ component_query_attributes component_reference_cache component_validate_password \
+                         connection_control cracklib_password_check disks locales metadata_lock_info password_reuse_check provider_ \
+                         query_response_time server_audit simple_password_check sql_errlog type_mysql_json validate_password wsrep_info";
 
 struct Findings {
     suspension: early_release::Session,
@@ -38,10 +38,7 @@ pub(super) fn were_checked() -> bool {
 }
 
 /// The outermost statement has ended, and is about to end its suspension, if it has one.
-///
-/// # Safety
-/// The session must be this thread's.
-pub(super) unsafe fn before_resuming(session: Session) {
+pub(super) fn before_resuming() {
     if were_checked() && !dependencies::is_suspending() {
         return;
     }
@@ -50,9 +47,9 @@ pub(super) unsafe fn before_resuming(session: Session) {
         findings.has_unknown_plugin = libraries.iter().any(|library| is_unknown_plugin(library));
         findings.libraries = libraries;
     }
-    // SAFETY: see above. The variable has a global value.
-    let query_cache = unsafe { system_variables::text("query_cache_type", session.cast(), Scope::Global) };
-    if findings.has_unknown_plugin || query_cache.as_deref() != Some(b"OFF") {
+    // MySQL has no such variable.
+    let query_cache = server().setting("query_cache_type", Scope::Global);
+    if findings.has_unknown_plugin || query_cache.is_some_and(|kind| kind != b"OFF") {
         findings.suspension.suspend(&MARKS);
     } else {
         findings.suspension.resume(&MARKS);

@@ -4,6 +4,8 @@ use std::ffi::CStr;
 
 /// The plugin whose name precedes those of the variables.
 pub const PLUGIN: &CStr = c"borealis";
+/// What the server says about that plugin.
+pub const PLUGIN_DESCRIPTION: &CStr = c"The system variables of Borealis";
 /// The environment variable by which a test injects a bug.
 pub const INJECTED_BUGS_VARIABLE: &str = "BOREALIS_TEST_INJECTED_BUGS";
 
