@@ -2,6 +2,7 @@
 //!
 //! Invariant: a client without TLS is never asked for its token.
 
+use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_uint, c_ulong};
 use std::io;
 use std::ptr::null;
@@ -56,6 +57,11 @@ struct Login {
 static PASSWORD_CHECKS: OnceLock<[Authenticate; PASSWORD_PLUGINS.len()]> = OnceLock::new();
 static LOG_IN: Stock<unsafe extern "C" fn(Session, c_int) -> c_int> = Stock::new();
 
+thread_local! {
+    /// Whether this thread's last login has succeeded. MySQL gives a session its account before it has decided that.
+    pub(crate) static HAS_LOGGED_IN: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Must run before MySQL's `main`.
 pub(crate) fn install() -> io::Result<()> {
     // SAFETY: the process has one thread, and the name of the symbol encodes its arguments.
@@ -93,8 +99,10 @@ pub(crate) fn install_plugins() {
 
 /// Also runs for `COM_CHANGE_USER`.
 unsafe extern "C" fn log_in(session: Session, command: c_int) -> c_int {
+    HAS_LOGGED_IN.set(false);
     // SAFETY: the arguments are MySQL's.
     let error = unsafe { LOG_IN.get()(session, command) };
+    HAS_LOGGED_IN.set(error == 0);
     // A health check connects, and leaves without naming a user.
     match error != 0 && name(c"user").is_empty() {
         true => audit::forget_login(),

@@ -12,6 +12,7 @@ use innodb_library::symbols::{find, function};
 use innodb_messages::memory::Report;
 use innodb_page::PAGE_BYTES;
 
+use crate::logins::HAS_LOGGED_IN;
 use crate::session_state::{self, Current};
 use crate::thd::{self, Session, THD, name, session};
 use crate::{commits, local_sessions, system_variables};
@@ -105,7 +106,8 @@ impl Server for MySql {
     }
 
     fn authenticated_user(&self) -> Option<Vec<u8>> {
-        (!name(c"priv_user").is_empty() || !name(c"priv_host").is_empty()).then(|| name(c"user").to_vec())
+        let has_account = !name(c"priv_user").is_empty() || !name(c"priv_host").is_empty();
+        (HAS_LOGGED_IN.get() && has_account).then(|| name(c"user").to_vec())
     }
 
     fn names(&self) -> Names {
