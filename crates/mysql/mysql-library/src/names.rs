@@ -1,6 +1,7 @@
 //! Opens files. Each function has the contract of the one that it replaces.
 
 use std::ffi::{CStr, OsStr, c_char, c_int};
+use std::os::fd::IntoRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr::null_mut;
@@ -13,6 +14,7 @@ use innodb_library::names::{self, open_as};
 use innodb_library::paths::within;
 use innodb_messages::{Answer, Need};
 use libc::{AT_FDCWD, FILE, O_CREAT, O_PATH, mode_t};
+use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::io::{Errno, Result};
 
 use crate::tablespaces;
@@ -68,6 +70,14 @@ unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut F
             .iter()
             .any(|letter| b"wa+".contains(letter))
         {
+            // InnoDB crashes if `FLUSH TABLES … FOR EXPORT` cannot create this file. Nothing could be imported with it.
+            if name.ends_with(b".cfg") {
+                let discarded = memfd_create(c"export", MemfdFlags::CLOEXEC);
+                return told(
+                    discarded.map(|file| calls::fdopen(file.into_raw_fd(), mode)),
+                    null_mut(),
+                );
+            }
             if name.starts_with(b"mysqld-auto.cnf") {
                 refuse("persisted settings; they belong in mysql.cnf");
             }
