@@ -17,7 +17,7 @@ use innodb_page::Page;
 use innodb_page::bytes::{HEADER_END, PAGE_TYPE, get};
 use innodb_page::index::INDEX_PAGE_TYPE;
 
-use crate::refusals;
+use crate::server_bugs::algorithms;
 
 /// In the header of an index page.
 const INDEX_ID: usize = HEADER_END + 28;
@@ -74,7 +74,7 @@ pub(crate) fn install() -> io::Result<()> {
 unsafe extern "C" fn check<const HANDLER: usize>(handler: Pointer, table: Pointer, change: Pointer) -> c_int {
     HIGHEST_OLD.set(HIGHEST_SEEN.load(Ordering::Relaxed));
     // SAFETY: the arguments are MySQL's.
-    unsafe { refusals::safe_algorithm(CHECK[HANDLER].get()(handler, table, change), handler, change) }
+    unsafe { algorithms::choose(handler, change, || CHECK[HANDLER].get()(handler, table, change)) }
 }
 
 unsafe extern "C" fn alter<const HANDLER: usize>(

@@ -9,6 +9,7 @@
 //! | `validation` | a shorter start with many tablespaces |
 //! | `commits` | when a commit becomes visible, and what has to wait until it is durable |
 //! | `refusals` | statements and settings that would bypass the volume |
+//! | `server_bugs` | guards against the bugs of MySQL that lose or corrupt data |
 //! | `statements`, `replication` | the hooks around each statement, and what keeps readers equal to the writer |
 //! | `clients`, `logins`, `session_state` | the endpoint's clients, their authentication, and what they take to the next server |
 //! | `functions` | the SQL functions that call models and Lambda |
@@ -30,6 +31,7 @@ mod plugins;
 mod refusals;
 mod replication;
 mod server;
+mod server_bugs;
 mod session_state;
 mod statements;
 mod system_variables;
@@ -76,6 +78,7 @@ fn install(setup: &Setup) -> io::Result<()> {
     index_builds::install()?;
     validation::install()?;
     refusals::install()?;
+    server_bugs::install()?;
     statements::install()?;
     logins::install()?;
     replication::install(setup)?;

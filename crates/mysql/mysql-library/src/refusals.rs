@@ -2,10 +2,8 @@
 
 use std::ffi::{CStr, c_int, c_void};
 use std::io;
-use std::sync::LazyLock;
 
 use innodb_library::patches::{Stock, replace_function};
-use innodb_library::symbols::function;
 
 use crate::system_variables::{self, Assignment};
 use crate::thd::refuse;
@@ -29,20 +27,10 @@ const PROTECTED_OF_SERVER: [&CStr; 2] = [c"sync_binlog", c"binlog_error_action"]
 /// The scopes of `SET PERSIST` and `SET PERSIST_ONLY`.
 const PERSISTENT: [c_int; 2] = [3, 4];
 
-/// A handler's answers to the question how it alters a table.
-const BY_COPY: c_int = 1;
-const INSTANTLY: c_int = 7;
-/// The number of `ROW_FORMAT=REDUNDANT`.
-const REDUNDANT: c_int = 4;
-
 static RESOLVE: Stock<unsafe extern "C" fn(*const Assignment, *mut c_void) -> c_int> = Stock::new();
-static ROW_FORMAT: LazyLock<unsafe extern "C" fn(*mut c_void, *const c_void) -> c_int> =
-    // SAFETY: the name of the symbol encodes its arguments.
-    LazyLock::new(|| unsafe { function(c"_ZNK11ha_innobase17get_real_row_typeEPK14HA_CREATE_INFO") });
 
 /// Must run before MySQL's `main`.
 pub(crate) fn install() -> io::Result<()> {
-    LazyLock::force(&ROW_FORMAT);
     // SAFETY: the process has one thread, and the names of the symbols encode their arguments.
     unsafe {
         RESOLVE.wrap_method(c"_ZTV7set_var", c"_ZN7set_var7resolveEP3THD", resolve)?;
@@ -72,16 +60,4 @@ extern "C" fn switch_redo_log(_statement: *mut c_void) -> bool {
 pub(crate) fn protect_settings() {
     PROTECTED.into_iter().for_each(system_variables::protect_of_innodb);
     PROTECTED_OF_SERVER.into_iter().for_each(system_variables::protect);
-}
-
-/// Has a table with redundant rows copied instead of altered instantly. Otherwise MySQL may later write outside a row (its bug 110771).
-///
-/// # Safety
-/// The pointers must be those with which InnoDB's handler has `chosen`. The description of a change begins with the table's options.
-pub(crate) unsafe fn safe_algorithm(chosen: c_int, handler: *mut c_void, change: *mut c_void) -> c_int {
-    // SAFETY: see above.
-    match chosen == INSTANTLY && unsafe { ROW_FORMAT(handler, *change.cast()) } == REDUNDANT {
-        true => BY_COPY,
-        false => chosen,
-    }
 }

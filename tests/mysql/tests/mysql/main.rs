@@ -12,6 +12,7 @@ mod readers;
 mod refusals;
 mod replication;
 mod same_rows;
+mod server_bugs;
 mod sessions;
 
 use std::time::Duration;
