@@ -145,7 +145,7 @@ unsafe extern "C" fn ftruncate64(handle: c_int, length: i64) -> c_int {
     set_length(handle, |_| length).unwrap_or_else(|| unsafe { calls::ftruncate64(handle, length) })
 }
 
-/// Without holes, InnoDB refuses a table's `COMPRESSION`.
+/// The volume's files have no holes.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fallocate64(handle: c_int, mode: c_int, offset: i64, length: i64) -> c_int {
     match Handle::of(handle) {

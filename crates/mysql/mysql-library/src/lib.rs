@@ -6,6 +6,7 @@
 //! | `aliases` | the other names under which builds of MySQL make those calls |
 //! | `tablespaces` | reads and writes of pages, and how a file becomes a tablespace |
 //! | `index_builds` | which pages InnoDB changes without redo |
+//! | `compression` | converts compressed tables |
 //! | `validation` | a shorter start with many tablespaces |
 //! | `commits` | when a commit becomes visible, and what has to wait until it is durable |
 //! | `refusals` | statements and settings that would bypass the volume |
@@ -20,6 +21,7 @@
 mod aliases;
 mod clients;
 mod commits;
+mod compression;
 mod contents;
 mod descriptions;
 mod functions;
@@ -76,6 +78,7 @@ fn install(setup: &Setup) -> io::Result<()> {
     local_sessions::install();
     session_state::install();
     index_builds::install()?;
+    compression::install()?;
     validation::install()?;
     refusals::install()?;
     server_bugs::install()?;

@@ -1,5 +1,6 @@
 //! Clusters of MySQL.
 
+mod compression;
 mod early_release;
 mod encryption;
 mod engines;

@@ -8,20 +8,15 @@ const TABLES: &str = "CREATE DATABASE d; USE d; CREATE TABLE t (id INT PRIMARY K
     CREATE TABLE old (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT; INSERT old VALUES (1);
     CREATE TABLE parts (id INT PRIMARY KEY) ROW_FORMAT = REDUNDANT PARTITION BY HASH (id) PARTITIONS 2;
     CREATE TABLESPACE shared; CREATE TABLE within TABLESPACE shared AS SELECT 1; CREATE TABLE plain ENGINE = MyISAM AS SELECT 2";
-const STATEMENTS: [(&str, &str); 15] = [
+const STATEMENTS: [(&str, &str); 13] = [
     (
         "ALTER INSTANCE DISABLE INNODB REDO_LOG",
         "does not support switching the redo log",
     ),
     (
-        "CREATE TABLE c (n INT) ROW_FORMAT = COMPRESSED",
+        "CREATE TABLESPACE small FILE_BLOCK_SIZE = 8192",
         "does not support compressed",
     ),
-    (
-        "CREATE TABLE c (n INT) COMPRESSION = 'zlib'",
-        "Punch hole not supported",
-    ),
-    ("ALTER TABLE t KEY_BLOCK_SIZE = 8", "does not support compressed"),
     (
         "CREATE UNDO TABLESPACE u ADD DATAFILE 'u.ibu'",
         "does not support further undo",

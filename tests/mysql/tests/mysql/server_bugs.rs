@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use mysql::prelude::Queryable;
 
-use crate::{checked, connect, error_of, replace_writer, sql, up};
+use crate::{checked, compression, connect, error_of, replace_writer, sql, up};
 
 const NUMBERS: &str =
     "CREATE DATABASE d; USE d; SET cte_max_recursion_depth = 5000; CREATE TABLE numbers (n INT PRIMARY KEY)
@@ -24,6 +24,7 @@ fn known_bugs_and_compressed_tables_lose_no_data() -> Result<()> {
     a_foreign_key_follows_a_renamed_column(url)?;
     a_cascade_copies_no_virtual_column(url)?;
     set_null_computes_the_virtual_columns_of_the_child(url)?;
+    compression::compressed_tables_are_converted(url)?;
     let before = checked(url, "d")?;
     replace_writer(&cluster, &["kill", "writer"])?;
     assert_eq!(checked(url, "d")?, before);
