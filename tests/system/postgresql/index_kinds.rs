@@ -234,7 +234,7 @@ fn every_kind_of_index_of_an_unlogged_table_begins_anew() -> Result<()> {
     Ok(())
 }
 
-/// PostgreSQL logs the range maps of a database that it copies as empty; what is read back must have them all the same.
+/// PostgreSQL logs the range maps and visibility maps of a database that it copies as empty; what is read back must have them all the same.
 #[test]
 fn a_copied_database_keeps_its_range_maps() -> Result<()> {
     let settings = [SMALL, &["borealis.compare=on"]].concat();
@@ -248,12 +248,16 @@ fn a_copied_database_keeps_its_range_maps() -> Result<()> {
     // Seven rows a page: more ranges than one page of a map has room for.
     ask(
         "source",
-        "CREATE EXTENSION pageinspect;
+        "CREATE EXTENSION pageinspect; CREATE EXTENSION pg_visibility;
          CREATE TABLE rows AS SELECT i AS id, repeat('x', 1000) AS wide FROM generate_series(1, 11000) i;
          CREATE INDEX by_brin ON rows USING brin (id) WITH (pages_per_range = 1);
          CREATE UNLOGGED TABLE unlogged AS SELECT * FROM rows;
          CREATE INDEX unlogged_by_brin ON unlogged USING brin (id) WITH (pages_per_range = 1);",
     )?;
+    ask("source", "VACUUM FREEZE rows")?;
+    const VISIBLE: &str = "SELECT all_visible, all_frozen FROM pg_visibility_map_summary('rows')";
+    let visible = ask("source", VISIBLE)?;
+    ensure!(!visible.starts_with('0'), "no page is all-visible");
     cluster.sql("CREATE DATABASE copy TEMPLATE source")?;
     const MAPS: &str =
         "SELECT count(pages), count(pages) FILTER (WHERE pages <> '(0,0)'), md5(string_agg(pages::text, ' '))
@@ -274,6 +278,7 @@ fn a_copied_database_keeps_its_range_maps() -> Result<()> {
         ask("copy", MAPS)? == expected,
         "the maps of the copy differ after a kill"
     );
+    assert_eq!(ask("copy", VISIBLE)?, visible);
     let found = ask(
         "copy",
         "SET enable_seqscan = off; UPDATE rows SET id = -id WHERE id % 3 = 0; SELECT count(*) FROM rows WHERE id < -9000",

@@ -89,6 +89,7 @@ function! { fn FreeErrorData(edata: *mut ErrorData) }
 function! { fn FreeExprContext(econtext: *mut ExprContext, isCommit: bool) }
 function! { fn FreeFakeRelcacheEntry(fakerel: Relation) }
 function! { fn FreeWaitEventSet(set: *mut WaitEventSet) }
+function! { fn GetActiveSnapshot() -> Snapshot }
 function! { fn GetAttributeByNum(tuple: HeapTupleHeader, attrno: AttrNumber, isNull: *mut bool) -> Datum }
 function! { fn GetAuthenticatedUserId() -> Oid }
 function! { fn GetBackendTypeDesc(backendType: BackendType::Type) -> *const c_char }
@@ -97,6 +98,7 @@ function! { fn GetConfigOption(name: *const c_char, missing_ok: bool, restrict_p
 function! { fn GetConfigOptionResetString(name: *const c_char) -> *const c_char }
 function! { fn GetCurrentReplayRecPtr(replayEndTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetCurrentRoleId() -> Oid }
+function! { fn GetCurrentTransactionIdIfAny() -> TransactionId }
 function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetDatabasePath(dbNode: Oid, spcNode: Oid) -> *mut c_char }
@@ -173,6 +175,7 @@ function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, ha
 function! { fn RegisterExprContextCallback(econtext: *mut ExprContext, function: ExprContextCallbackFunction, arg: Datum) }
 function! { fn RegisterResourceReleaseCallback(callback: ResourceReleaseCallback, arg: *mut c_void) }
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
+function! { fn RegisterSubXactCallback(callback: SubXactCallback, arg: *mut c_void) }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
 function! { fn RelationCopyStorage(src: SMgrRelation, dst: SMgrRelation, forkNum: ForkNumber::Type, relpersistence: c_char) }
@@ -1458,6 +1461,15 @@ record! { struct BooleanTest, align 8, size 24;
     pub booltesttype: BoolTestType::Type = 16,
     pub location: i32 = 20,
 }
+record! { struct BrinDesc, align 8, size 40;
+    pub _gap0: Gap<40> = 0,
+}
+record! { struct BrinValues, align 8, size 40;
+    pub _gap0: Gap<16> = 0,
+    pub bv_mem_value: Datum = 16,
+    pub _gap24: Gap<8> = 24,
+    pub bv_serialize: brin_serialize_callback_type = 32,
+}
 record! { struct BufFile, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
@@ -2210,10 +2222,21 @@ record! { struct HeapTupleHeaderData, align 4, size 24;
 pub type Index = u32;
 record! { struct IndexAmRoutine, align 8, size 208;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<140> = 4,
+    pub _gap4: Gap<52> = 4,
+    pub ambulkdelete: ambulkdelete_function = 56,
+    pub _gap64: Gap<80> = 64,
     pub amgettuple: amgettuple_function = 144,
     pub amgetbitmap: amgetbitmap_function = 152,
     pub _gap160: Gap<48> = 160,
+}
+pub type IndexBulkDeleteCallback = Option<unsafe extern "C-unwind" fn(ItemPointer, *mut c_void) -> bool>;
+record! { struct IndexBulkDeleteResult, align 8, size 40;
+    pub _gap0: Gap<8> = 0,
+    pub num_index_tuples: f64 = 8,
+    pub tuples_removed: f64 = 16,
+    pub pages_newly_deleted: BlockNumber = 24,
+    pub pages_deleted: BlockNumber = 28,
+    pub _gap32: Gap<8> = 32,
 }
 record! { struct IndexOnlyScan, align 8, size 160;
     pub scan: Scan = 0,
@@ -2282,6 +2305,11 @@ record! { struct IndexScanState, align 8, size 376;
 pub type IndexTuple = *mut IndexTupleData;
 record! { struct IndexTupleData, align 2, size 8;
     pub _gap0: Gap<8> = 0,
+}
+record! { struct IndexVacuumInfo, align 8, size 32;
+    pub index: Relation = 0,
+    pub _gap8: Gap<16> = 8,
+    pub strategy: BufferAccessStrategy = 24,
 }
 record! { struct Instrumentation, align 8, size 448;
     pub _gap0: Gap<4> = 0,
@@ -3662,6 +3690,11 @@ record! { struct SubPlanState, align 8, size 208;
     pub numCols: i32 = 136,
     pub _gap140: Gap<68> = 140,
 }
+pub type SubTransactionId = u32;
+pub type SubXactCallback = Option<unsafe extern "C-unwind" fn(SubXactEvent::Type, SubTransactionId, SubTransactionId, *mut c_void)>;
+values! { mod SubXactEvent: u32;
+    SUBXACT_EVENT_ABORT_SUB = 2,
+}
 record! { struct SubqueryScan, align 8, size 128;
     pub scan: Scan = 0,
     pub subplan: *mut Plan = 112,
@@ -3999,9 +4032,11 @@ pub type __sig_atomic_t = i32;
 pub type __socklen_t = u32;
 pub type __syscall_slong_t = i64;
 pub type __time_t = i64;
+pub type ambulkdelete_function = Option<unsafe extern "C-unwind" fn(*mut IndexVacuumInfo, *mut IndexBulkDeleteResult, IndexBulkDeleteCallback, *mut c_void) -> *mut IndexBulkDeleteResult>;
 pub type amgetbitmap_function = Option<unsafe extern "C-unwind" fn(IndexScanDesc, *mut TIDBitmap) -> i64>;
 pub type amgettuple_function = Option<unsafe extern "C-unwind" fn(IndexScanDesc, ScanDirection::Type) -> bool>;
 pub type bitmapword = u64;
+pub type brin_serialize_callback_type = Option<unsafe extern "C-unwind" fn(*mut BrinDesc, Datum, *mut Datum)>;
 record! { struct buftag, align 4, size 20;
     pub rnode: RelFileNode = 0,
     pub forkNum: ForkNumber::Type = 12,

@@ -89,6 +89,7 @@ function! { fn FreeErrorData(edata: *mut ErrorData) }
 function! { fn FreeExprContext(econtext: *mut ExprContext, isCommit: bool) }
 function! { fn FreeFakeRelcacheEntry(fakerel: Relation) }
 function! { fn FreeWaitEventSet(set: *mut WaitEventSet) }
+function! { fn GetActiveSnapshot() -> Snapshot }
 function! { fn GetAttributeByNum(tuple: HeapTupleHeader, attrno: AttrNumber, isNull: *mut bool) -> Datum }
 function! { fn GetAuthenticatedUserId() -> Oid }
 function! { fn GetBackendTypeDesc(backendType: BackendType::Type) -> *const c_char }
@@ -97,6 +98,7 @@ function! { fn GetConfigOption(name: *const c_char, missing_ok: bool, restrict_p
 function! { fn GetConfigOptionResetString(name: *const c_char) -> *const c_char }
 function! { fn GetCurrentReplayRecPtr(replayEndTLI: *mut TimeLineID) -> XLogRecPtr }
 function! { fn GetCurrentRoleId() -> Oid }
+function! { fn GetCurrentTransactionIdIfAny() -> TransactionId }
 function! { fn GetCurrentTransactionStartTimestamp() -> TimestampTz }
 function! { fn GetDatabaseEncoding() -> i32 }
 function! { fn GetDatabasePath(dbOid: Oid, spcOid: Oid) -> *mut c_char }
@@ -175,6 +177,7 @@ function! { fn RegisterDynamicBackgroundWorker(worker: *mut BackgroundWorker, ha
 function! { fn RegisterExprContextCallback(econtext: *mut ExprContext, function: ExprContextCallbackFunction, arg: Datum) }
 function! { fn RegisterResourceReleaseCallback(callback: ResourceReleaseCallback, arg: *mut c_void) }
 function! { fn RegisterSnapshot(snapshot: Snapshot) -> Snapshot }
+function! { fn RegisterSubXactCallback(callback: SubXactCallback, arg: *mut c_void) }
 function! { fn RegisterXactCallback(callback: XactCallback, arg: *mut c_void) }
 function! { fn RelationCacheInvalidateEntry(relationId: Oid) }
 function! { fn RelationCopyStorage(src: SMgrRelation, dst: SMgrRelation, forkNum: ForkNumber::Type, relpersistence: c_char) }
@@ -1470,6 +1473,15 @@ record! { struct BooleanTest, align 8, size 24;
     pub booltesttype: BoolTestType::Type = 16,
     pub location: ParseLoc = 20,
 }
+record! { struct BrinDesc, align 8, size 40;
+    pub _gap0: Gap<40> = 0,
+}
+record! { struct BrinValues, align 8, size 40;
+    pub _gap0: Gap<16> = 0,
+    pub bv_mem_value: Datum = 16,
+    pub _gap24: Gap<8> = 24,
+    pub bv_serialize: brin_serialize_callback_type = 32,
+}
 record! { struct BufFile, align 1, size 0;
     pub _gap0: Gap<0> = 0,
 }
@@ -2244,10 +2256,23 @@ record! { struct HeapTupleHeaderData, align 4, size 24;
 pub type Index = u32;
 record! { struct IndexAmRoutine, align 8, size 216;
     pub type_: NodeTag = 0,
-    pub _gap4: Gap<148> = 4,
+    pub _gap4: Gap<18> = 4,
+    pub amcanbuildparallel: bool = 22,
+    pub _gap23: Gap<41> = 23,
+    pub ambulkdelete: ambulkdelete_function = 64,
+    pub _gap72: Gap<80> = 72,
     pub amgettuple: amgettuple_function = 152,
     pub amgetbitmap: amgetbitmap_function = 160,
     pub _gap168: Gap<48> = 168,
+}
+pub type IndexBulkDeleteCallback = Option<unsafe extern "C-unwind" fn(ItemPointer, *mut c_void) -> bool>;
+record! { struct IndexBulkDeleteResult, align 8, size 40;
+    pub _gap0: Gap<8> = 0,
+    pub num_index_tuples: f64 = 8,
+    pub tuples_removed: f64 = 16,
+    pub pages_newly_deleted: BlockNumber = 24,
+    pub pages_deleted: BlockNumber = 28,
+    pub _gap32: Gap<8> = 32,
 }
 record! { struct IndexOnlyScan, align 8, size 160;
     pub scan: Scan = 0,
@@ -2316,6 +2341,11 @@ record! { struct IndexScanState, align 8, size 376;
 pub type IndexTuple = *mut IndexTupleData;
 record! { struct IndexTupleData, align 2, size 8;
     pub _gap0: Gap<8> = 0,
+}
+record! { struct IndexVacuumInfo, align 8, size 40;
+    pub index: Relation = 0,
+    pub _gap8: Gap<24> = 8,
+    pub strategy: BufferAccessStrategy = 32,
 }
 record! { struct Instrumentation, align 8, size 400;
     pub _gap0: Gap<4> = 0,
@@ -3730,6 +3760,11 @@ record! { struct SubPlanState, align 8, size 208;
     pub numCols: i32 = 136,
     pub _gap140: Gap<68> = 140,
 }
+pub type SubTransactionId = u32;
+pub type SubXactCallback = Option<unsafe extern "C-unwind" fn(SubXactEvent::Type, SubTransactionId, SubTransactionId, *mut c_void)>;
+values! { mod SubXactEvent: u32;
+    SUBXACT_EVENT_ABORT_SUB = 2,
+}
 record! { struct SubqueryScan, align 8, size 128;
     pub scan: Scan = 0,
     pub subplan: *mut Plan = 112,
@@ -4071,9 +4106,11 @@ pub type __off_t = i64;
 pub type __pid_t = i32;
 pub type __sig_atomic_t = i32;
 pub type __socklen_t = u32;
+pub type ambulkdelete_function = Option<unsafe extern "C-unwind" fn(*mut IndexVacuumInfo, *mut IndexBulkDeleteResult, IndexBulkDeleteCallback, *mut c_void) -> *mut IndexBulkDeleteResult>;
 pub type amgetbitmap_function = Option<unsafe extern "C-unwind" fn(IndexScanDesc, *mut TIDBitmap) -> i64>;
 pub type amgettuple_function = Option<unsafe extern "C-unwind" fn(IndexScanDesc, ScanDirection::Type) -> bool>;
 pub type bitmapword = u64;
+pub type brin_serialize_callback_type = Option<unsafe extern "C-unwind" fn(*mut BrinDesc, Datum, *mut Datum)>;
 record! { struct buftag, align 4, size 20;
     pub spcOid: Oid = 0,
     pub dbOid: Oid = 4,

@@ -8,6 +8,7 @@
 #include "pgstat.h"
 #include "pgtime.h"
 #include "plpgsql.h"
+#include "access/brin_tuple.h"
 #include "access/clog.h"
 #include "access/commit_ts.h"
 #include "access/detoast.h"

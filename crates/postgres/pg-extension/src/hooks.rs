@@ -24,5 +24,6 @@ pub mod set_rel_pathlist;
 pub mod shmem_request;
 pub mod shmem_startup;
 pub mod stat;
+pub mod subtransaction;
 pub mod tls_init;
 pub mod transaction;

@@ -15,6 +15,7 @@
 //! | `query` | parallel query |
 //! | `aws` | Aurora's extensions for models, Lambda and S3 |
 //! | `sql` | SQL functions, and statements that are changed or refused |
+//! | `server_bugs` | guards against the bugs of PostgreSQL that lose or corrupt data |
 //! | `load` | the samples and query counts of Performance Insights |
 //! | `configuration` | settings |
 //! | `memory`, `server` | shared memory, and access to PostgreSQL's internals |
@@ -39,6 +40,7 @@ mod query;
 mod replica;
 mod replication;
 mod server;
+mod server_bugs;
 mod session;
 mod sql;
 mod storage;
@@ -102,6 +104,7 @@ pub extern "C-unwind" fn _PG_init() {
     session::audit::install();
     install_hooks();
     prefetch::index_scans::install();
+    server_bugs::install();
     relation_bytes::install();
     file_numbers::install();
     reserved_name::install();
@@ -152,6 +155,7 @@ fn install_hooks() {
     hooks::fmgr::install();
     hooks::executor_run::install();
     hooks::transaction::install();
+    hooks::subtransaction::install();
     if handover::is_enabled() {
         hooks::tls_init::install();
     }

@@ -18,6 +18,7 @@ const CLUSTER_PROGRAMS: [&str; 4] = [SYSTEM, "mariadb", "mysql", "upgrade"];
 const ON_NEWEST: &[&str] = &[
     "postgresql::compare_mode::every_page_read_back",
     "postgresql::prefetching::",
+    "postgresql::server_bugs::",
     "query::aggregates::aggregates_give_the_answers_of_the_executor",
     "readers::pgvector::",
     "replication::failures::consumers_get_exactly_the_durable_commits",

@@ -7,10 +7,11 @@ use crate::replication::{privileges, publications};
 use crate::server::c_string::text;
 use crate::server::elevation::Elevation;
 use crate::server::{errors, lists, unguarded};
+use crate::server_bugs::{copied_pages, rewrites};
 use crate::session::pooling::connected::{self, ExclusiveUse};
 use crate::session::{commit_guard, drain, read_lease};
 use crate::sql::{event_triggers, master_extensions, move_database, protected_roles};
-use crate::storage::{databases, range_maps, tablespaces};
+use crate::storage::{database_copy, databases, tablespaces};
 
 /// The options of a statement.
 fn options(list: *mut pg_sys::List) -> Vec<*mut pg_sys::DefElem> {
@@ -31,7 +32,7 @@ impl Prepared {
     pub fn finish(self) {
         match self.afterwards {
             Afterwards::Nothing => {}
-            Afterwards::DatabaseCopied => range_maps::log(),
+            Afterwards::DatabaseCopied => copied_pages::log_in_full(&database_copy::finish()),
             Afterwards::DatabaseGone(database) => {
                 databases::forget(database);
                 connected::note_dropped(database);
@@ -117,6 +118,7 @@ pub unsafe fn prepare(
                 copy_through_log(options((*statement).options));
                 afterwards = Afterwards::DatabaseCopied;
             }
+            NodeTag::T_ClusterStmt => rewrites::check_cluster(),
             NodeTag::T_DropdbStmt => {
                 let statement = (*planned).utilityStmt.cast::<pg_sys::DropdbStmt>();
                 let database = pg_sys::get_database_oid((*statement).dbname, true);

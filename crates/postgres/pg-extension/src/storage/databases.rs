@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use units::ForkKey;
 
 use crate::binding::pg_sys::{self, XactEvent};
-use crate::storage::{cache, overlay, range_maps, sizes};
+use crate::storage::{cache, database_copy, overlay, sizes};
 
 const NONE: u32 = 0;
 
@@ -22,7 +22,7 @@ pub fn creating(database: u32) {
 /// Notes that PostgreSQL asked how long a fork is.
 pub fn asked(fork: ForkKey) {
     if CREATED.load(Ordering::Relaxed) != NONE {
-        range_maps::asked(fork);
+        database_copy::asked(fork);
     }
 }
 
@@ -30,7 +30,7 @@ pub fn asked(fork: ForkKey) {
 pub fn extended(fork: ForkKey) {
     let created = CREATED.load(Ordering::Relaxed);
     if created != NONE && created == fork.relation.database {
-        range_maps::extended(fork);
+        database_copy::extended(fork);
     }
 }
 
@@ -46,7 +46,7 @@ pub fn on_transaction_event(event: XactEvent::Type) {
     match event {
         XactEvent::XACT_EVENT_COMMIT => CREATED.store(NONE, Ordering::Relaxed),
         XactEvent::XACT_EVENT_ABORT => {
-            range_maps::forget();
+            database_copy::forget();
             let database = CREATED.swap(NONE, Ordering::Relaxed);
             if database != NONE {
                 // Or the checkpointer would write pages of it later.

@@ -106,6 +106,12 @@ fn has_sound_header(page: &PageBytes) -> bool {
     PAGE_HEADER_BYTES <= lower && lower <= upper && upper <= special && special <= PAGE_BYTES
 }
 
+/// Whether it has more than zeros between `pd_lower` and `pd_upper`. The image of a standard page omits those bytes.
+pub fn has_bytes_in_hole(page: &PageBytes) -> bool {
+    let [lower, upper] = [12, 14].map(|at| usize::from(u16_at(page, at)));
+    has_sound_header(page) && page[lower..upper].iter().any(|byte| *byte != 0)
+}
+
 /// What a page belongs to, as far as its special space tells.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -154,25 +160,6 @@ pub fn kind(page: &PageBytes) -> Kind {
         (8, ..=GIN_FLAGS_MAX) => Kind::Gin,
         _ => Kind::Generic,
     }
-}
-
-const BRIN_META: u16 = 0xF091;
-const BRIN_RANGE_MAP: u16 = 0xF092;
-
-fn brin_type(page: &PageBytes) -> Option<u16> {
-    (kind(page) == Kind::Brin).then(|| u16_at(page, PAGE_BYTES - 2))
-}
-
-/// The last block of a BRIN index's range map, if this is the page that says so (`BrinMetaPageData`).
-pub fn last_range_map(page: &PageBytes) -> Option<u32> {
-    const MAGIC: u32 = 0xA810_9CFA;
-    let is_meta = brin_type(page) == Some(BRIN_META) && u32_at(page, PAGE_HEADER_BYTES) == MAGIC;
-    is_meta.then(|| u32_at(page, PAGE_HEADER_BYTES + 12))
-}
-
-/// Whether it is a page of a BRIN index's range map.
-pub fn is_range_map(page: &PageBytes) -> bool {
-    brin_type(page) == Some(BRIN_RANGE_MAP)
 }
 
 /// Whether it was split while a VACUUM ran, which redo does not note (`btpo_cycleid`).

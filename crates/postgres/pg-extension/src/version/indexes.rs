@@ -1,4 +1,4 @@
-//! B-tree indexes.
+//! B-tree and GIN indexes.
 
 use crate::binding::pg_sys::{self, Buffer, Relation};
 
@@ -17,3 +17,13 @@ pub unsafe fn root(index: Relation) -> Buffer {
         )
     }
 }
+
+/// Has an access method build its indexes in one process.
+#[cfg(since_18)]
+pub fn forbid_parallel_builds(method: &mut pg_sys::IndexAmRoutine) {
+    method.amcanbuildparallel = false;
+}
+
+/// GIN has no parallel builds yet.
+#[cfg(not(since_18))]
+pub fn forbid_parallel_builds(_method: &mut pg_sys::IndexAmRoutine) {}
