@@ -17,6 +17,7 @@ mod overlay_limits;
 mod prefetching;
 mod refusals;
 mod replayed;
+mod scheduled_jobs;
 mod server_bugs;
 mod shared_cluster;
 mod storage_manager;

@@ -48,7 +48,7 @@ mod version;
 mod wal;
 
 use binding::{pg_guard, pg_sys};
-use configuration::{auto_settings, protected_settings, reserved_name, settings, trial_start};
+use configuration::{auto_settings, protected_settings, reserved_name, scheduled_jobs, settings, trial_start};
 use memory::huge_pages;
 use replica::{promotion, replay};
 use server::{errors, parent_death};
@@ -73,6 +73,7 @@ pub extern "C-unwind" fn _PG_init() {
     aws::s3::export::define();
     replication::settings::define();
     settings::define();
+    scheduled_jobs::set_defaults();
     hooks::fopen::install();
     hooks::open::install();
     server::isolation::install();

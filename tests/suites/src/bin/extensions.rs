@@ -50,10 +50,8 @@ fn main() -> Result<()> {
     tried
 }
 
-/// A job that leaves a row a minute. It runs in a background worker: otherwise it would need a password.
+/// A job that leaves a row a minute.
 fn cron(cluster: &Cluster) -> Result<()> {
-    cluster.sql("ALTER SYSTEM SET cron.use_background_workers = on")?;
-    trial::restart(cluster)?;
     cluster.sql("CREATE EXTENSION pg_cron; CREATE TABLE ticks (at timestamptz DEFAULT now())")?;
     cluster.sql("SELECT cron.schedule('tick', '* * * * *', 'INSERT INTO ticks DEFAULT VALUES')")?;
     next_tick(cluster)?;

@@ -72,6 +72,7 @@ pub const TESTS: &[Need] = &[
     },
     SHLIBDEPS,
     JQ,
+    PG_CRON,
     Need {
         what: "wal2json, for the tests of logical replication",
         files: &["/usr/lib/postgresql/{major}/lib/wal2json.so"],
@@ -397,6 +398,12 @@ const JAVA: Need = Need {
     package: "default-jdk-headless",
 };
 
+const PG_CRON: Need = Need {
+    what: "pg_cron",
+    files: &["/usr/share/postgresql/{major}/extension/pg_cron.control"],
+    package: "postgresql-{major}-cron",
+};
+
 /// What `extensions` needs beside: extensions that are packages of their own.
 pub const EXTENSIONS: &[Need] = &[
     Need {
@@ -414,9 +421,5 @@ pub const EXTENSIONS: &[Need] = &[
         files: &["/usr/share/postgresql/{major}/extension/pg_partman.control"],
         package: "postgresql-{major}-partman",
     },
-    Need {
-        what: "pg_cron",
-        files: &["/usr/share/postgresql/{major}/extension/pg_cron.control"],
-        package: "postgresql-{major}-cron",
-    },
+    PG_CRON,
 ];

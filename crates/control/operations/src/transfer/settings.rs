@@ -49,6 +49,9 @@ const LOGICAL_REPLICATION: &str = "rds.logical_replication";
 /// Borealis has other defaults for these.
 const WITH_OTHER_DEFAULTS: [&str; 2] = ["effective_cache_size", "wal_compression"];
 const PRELOAD: &str = "shared_preload_libraries";
+/// The settings that stop pg_cron in a cluster and in a stock server. The latter ignores the first, and has the second from pg_cron 1.6 on.
+const NO_JOBS_IN_CLUSTER: [&str; 2] = ["cron.max_running_jobs", "0"];
+const NO_JOBS_IN_STOCK: [&str; 2] = ["cron.launch_active_jobs", "off"];
 /// With larger WAL files, the default of `min_wal_size` is too low.
 const SMALL_WAL_FILE_BYTES: u64 = 32 << 20;
 
@@ -121,7 +124,7 @@ impl Settings {
             warnings.push("synchronous_commit = off takes effect only with borealis.async_commit_window".to_owned());
         }
         let logical = is("wal_level", &["logical"]).then(|| format!("{LOGICAL_REPLICATION} = 'on'\n"));
-        self.portable(control, warnings) + &logical.unwrap_or_default()
+        self.portable(control, NO_JOBS_IN_CLUSTER, warnings) + &logical.unwrap_or_default()
     }
 
     /// The lines for the `postgresql.conf` of an export of this cluster.
@@ -131,11 +134,11 @@ impl Settings {
             .remove(LOGICAL_REPLICATION)
             .map(|value| value.to_ascii_lowercase());
         let is_logical = logical.is_some_and(|value| value == "on" || value.starts_with(['1', 't', 'y']));
-        self.portable(control, warnings) + if is_logical { "wal_level = 'logical'\n" } else { "" }
+        self.portable(control, NO_JOBS_IN_STOCK, warnings) + if is_logical { "wal_level = 'logical'\n" } else { "" }
     }
 
     /// The lines for the other server's `postgresql.conf`. The warnings name no value, which may be a secret.
-    fn portable(mut self, control: &ControlFile, warnings: &mut Vec<String>) -> String {
+    fn portable(mut self, control: &ControlFile, [switch, off]: [&str; 2], warnings: &mut Vec<String>) -> String {
         self.add_required(control);
         if let Some(libraries) = self.values.get_mut(PRELOAD) {
             *libraries = Vec::from_iter(
@@ -145,9 +148,13 @@ impl Settings {
             )
             .join(",");
             if libraries.contains("pg_cron") {
-                self.values.insert("cron.max_running_jobs".to_owned(), "0".to_owned());
-                warnings
-                    .push("pg_cron runs no job until you remove cron.max_running_jobs from postgresql.conf".to_owned());
+                // Without background workers, the jobs would connect to the port of the server that was copied.
+                for [name, value] in [[switch, off], ["cron.use_background_workers", "on"]] {
+                    self.values.insert(name.to_owned(), value.to_owned());
+                }
+                warnings.push(format!(
+                    "{switch} = {off} in postgresql.conf stops the jobs of pg_cron; remove it to run them"
+                ));
             }
         }
         let unset = WITH_OTHER_DEFAULTS

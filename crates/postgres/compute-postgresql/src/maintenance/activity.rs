@@ -23,7 +23,8 @@ const BACKGROUND_WORK: &str = "
 /// The database with the jobs of pg_cron, if it runs them.
 const CRON_DATABASE: &str = "
     SELECT datname FROM pg_database
-    WHERE datname = current_setting('cron.database_name', true) AND current_setting('cron.launch_active_jobs', true) IS DISTINCT FROM 'off'";
+    WHERE datname = current_setting('cron.database_name', true) AND current_setting('cron.launch_active_jobs', true) IS DISTINCT FROM 'off'
+      AND current_setting('cron.max_running_jobs', true) <> '0'";
 /// Only a superuser can have created the extension's table, so reading it runs no user's code.
 const HAS_CRON: &str = "SELECT EXISTS (SELECT FROM pg_extension WHERE extname = 'pg_cron')";
 const HAS_JOBS: &str = "SELECT EXISTS (SELECT FROM cron.job WHERE active)";

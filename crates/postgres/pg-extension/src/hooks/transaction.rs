@@ -6,6 +6,7 @@ use std::ffi::c_void;
 
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, XactEvent};
+use crate::configuration::scheduled_jobs;
 use crate::load::accounting;
 use crate::session::{audit, commit_guard, early_release, login_triggers, pooling};
 use crate::sql::subscriptions;
@@ -24,6 +25,7 @@ unsafe extern "C-unwind" fn dispatch(event: XactEvent::Type, _argument: *mut c_v
 
 /// An error in a handler before the commit aborts the transaction, and the later handlers see only the abort.
 fn handle(event: XactEvent::Type) {
+    scheduled_jobs::on_transaction_event(event);
     early_release::before_transaction_event(event);
     subscriptions::on_transaction_event(event);
     pooling::on_transaction_event(event);

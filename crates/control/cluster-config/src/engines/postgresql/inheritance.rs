@@ -15,6 +15,8 @@ use crate::settings_bundle::{Bundle, Purpose};
 const NEWBORN_HBA: &str = "local all all trust\n";
 /// What a copy of a database must not do a second time: take a subscription's changes away from the original, and run its jobs.
 const WITHOUT_JOBS: [&str; 2] = ["max_logical_replication_workers = '0'", "cron.max_running_jobs = '0'"];
+/// Without this, pg_cron would connect to the ports of the original.
+const OWN_JOBS: &str = "cron.use_background_workers = 'on'";
 
 /// Where a newborn cluster keeps the rules for its clients meanwhile.
 pub fn inherited_hba(layout: &Layout) -> PathBuf {
@@ -77,12 +79,17 @@ fn libraries_if_they_worked(like: &Layout, files: &SettingsFiles) -> Option<Stri
 
 /// The text of `ALTER SYSTEM`, which wins over every other.
 fn with_or_without_jobs(text: &[u8], with_jobs: bool) -> Vec<u8> {
-    let is_ours = |line: &&[u8]| WITHOUT_JOBS.iter().any(|ours| ours.as_bytes() == *line);
+    let is_ours = |line: &&[u8]| {
+        WITHOUT_JOBS
+            .iter()
+            .chain(&[OWN_JOBS])
+            .any(|ours| ours.as_bytes() == *line)
+    };
     let kept = text
         .split(|byte| *byte == b'\n')
         .filter(|line| !line.is_empty() && !is_ours(line));
-    let added = WITHOUT_JOBS.iter().filter(|_| !with_jobs).map(|line| line.as_bytes());
-    kept.chain(added)
+    let added = WITHOUT_JOBS.into_iter().filter(|_| !with_jobs).chain([OWN_JOBS]);
+    kept.chain(added.map(|line| line.as_bytes()))
         .flat_map(|line| [line, b"\n"])
         .flatten()
         .copied()
@@ -97,8 +104,10 @@ mod tests {
     fn jobs_are_off_once_however_often_a_cluster_is_cloned_and_on_again_on_request() {
         let own = b"work_mem = '8MB'\nmax_logical_replication_workers = '9'";
         let clone = with_or_without_jobs(own, false);
-        assert!(clone.ends_with(b"= '9'\nmax_logical_replication_workers = '0'\ncron.max_running_jobs = '0'\n"));
+        let added = b"= '9'\nmax_logical_replication_workers = '0'\ncron.max_running_jobs = '0'\n";
+        let last = b"cron.use_background_workers = 'on'\n";
+        assert!(clone.ends_with(&[&added[..], last].concat()));
         assert_eq!(with_or_without_jobs(&clone, false), clone);
-        assert_eq!(with_or_without_jobs(&clone, true), [&own[..], b"\n"].concat());
+        assert_eq!(with_or_without_jobs(&clone, true), [&own[..], b"\n", last].concat());
     }
 }
