@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
 use mysql::prelude::Queryable;
-use mysql::{Conn, Error, OptsBuilder, Row, Value};
+use mysql::{Compression, Conn, Error, OptsBuilder, Row, Value};
 
 use crate::session::Address;
 
@@ -14,8 +14,12 @@ pub struct Connection(Conn);
 impl Connection {
     /// Logs in.
     pub fn open(address: &Address) -> Result<Connection> {
-        let options = OptsBuilder::new().ip_or_hostname(Some("127.0.0.1"));
-        Connection::log_in(options.tcp_port(address.port).prefer_socket(false), address)
+        Connection::log_in(over_tcp(address), address)
+    }
+
+    /// Logs in with the compressed protocol.
+    pub fn open_compressed(address: &Address) -> Result<Connection> {
+        Connection::log_in(over_tcp(address).compress(Some(Compression::default())), address)
     }
 
     /// Logs in with the same account at a server's Unix socket.
@@ -51,4 +55,9 @@ impl Connection {
         self.attempt(statement)?
             .map_err(|number| anyhow!("{statement}: error {number}"))
     }
+}
+
+fn over_tcp(address: &Address) -> OptsBuilder {
+    let options = OptsBuilder::new().ip_or_hostname(Some("127.0.0.1"));
+    options.tcp_port(address.port).prefer_socket(false)
 }

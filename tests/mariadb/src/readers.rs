@@ -4,6 +4,7 @@ use anyhow::{Context, Result};
 use harness::{Cluster, SOON};
 use serde_json::Value;
 
+use crate::connection::Connection;
 use crate::session::Address;
 
 /// The reader endpoint.
@@ -29,6 +30,21 @@ pub fn wait_until_equal(cluster: &Cluster, query: &str) -> Result<()> {
             })
             .map(drop)
     })
+}
+
+/// Requires that a new session of the reader endpoint is on the writer, and cannot change this table. All readers must be stopped.
+pub fn check_read_only_on_writer(cluster: &Cluster, table: &str) -> Result<()> {
+    let endpoint = endpoint(cluster)?;
+    let mut session = Connection::open(&endpoint)?;
+    assert_eq!(session.rows("SELECT @@read_only")?, ["0"]);
+    for statement in [format!("DELETE FROM {table}"), format!("DROP TABLE {table}")] {
+        assert_eq!(session.attempt(&statement)?, Err(1290), "{statement}");
+    }
+    // A client of the compressed protocol has no session that could move.
+    let mut compressed = Connection::open_compressed(&endpoint)?;
+    assert_eq!(compressed.attempt(&format!("DELETE FROM {table}"))?, Err(1290));
+    let mut other = Connection::open(&Address::of(cluster.url())?)?;
+    other.rows(&format!("DELETE FROM {table} WHERE FALSE")).map(drop)
 }
 
 /// The reasons for which a reader was renewed, oldest first.

@@ -240,14 +240,18 @@ fn of(
             listen: format!("127.0.0.1:{port}"),
             follows_writer: false,
             is_of_reader: None,
+            is_read_only: None,
             available: chosen.iter().map(|entry| instance(entry, hosts)).collect(),
             rebalancing: rebalancing(cluster, answers, &chosen, is_member, |entry| instance(entry, hosts)),
         }
     };
     let takes_writer = falls_back && !available.iter().any(|entry| entry.reader && !entry.is_draining);
-    let reader = cluster
-        .reader_port
-        .map(|port| members(port, &|entry| entry.reader || takes_writer));
+    // Autoscaling adds readers at any time, and closes no session.
+    let has_readers = cluster.scaling.readers.is_some() || cluster.readers().any(|entry| cluster.is_reader(entry));
+    let reader = cluster.reader_port.map(|port| Members {
+        is_read_only: Some(has_readers),
+        ..members(port, &|entry| entry.reader || takes_writer)
+    });
     let custom = cluster.endpoints.iter().map(|endpoint| {
         let mut instances = cluster
             .instances
@@ -256,11 +260,14 @@ fn of(
         let named = instances.find(|entry| entry.identifier.is_some() && endpoint.includes(entry));
         Members {
             is_of_reader: named.map(|entry| cluster.is_reader(entry)),
+            // A reader may be promoted before the proxy notices it.
+            is_read_only: (endpoint.kind == EndpointKind::Reader && has_readers).then_some(true),
             ..members(endpoint.port, &|entry| endpoint.includes(entry))
         }
     });
     let proxies = cluster.exposure.proxies.iter().map(|proxy| Members {
         follows_writer: !proxy.definition.is_read_only,
+        is_read_only: (proxy.definition.is_read_only && has_readers).then_some(true),
         ..members(proxy.port, &|entry| cluster.is_reader(entry))
     });
     custom.chain(reader).chain(proxies).collect()

@@ -20,7 +20,7 @@ use crate::calls::{self, errno_of, told};
 use crate::contents::borrowed;
 use crate::handles::{Handle, Login};
 use crate::instance::{instance, locked};
-use crate::logins;
+use crate::{logins, read_only};
 
 /// What the proxy wants on a connection to [`socket::CLIENTS`].
 pub(crate) enum Request {
@@ -38,6 +38,7 @@ pub(crate) struct Arrival {
     pub line: UnixStream,
     /// The shared file of its session, if the server keeps sessions.
     pub file: Option<OwnedFd>,
+    is_read_only: bool,
     login: Login,
     rules: Option<LoginRules>,
 }
@@ -55,6 +56,7 @@ pub(crate) fn receive(mut line: UnixStream, version: u8) -> io::Result<Request> 
         rules = Some(logins::read_rules(&line)?);
         files = file_passing::receive(&line, &mut kind)?.1.into_iter();
     }
+    let (is_read_only, kind) = (kind[0] & socket::READ_ONLY != 0, [kind[0] & !socket::READ_ONLY]);
     let (client, file) = (files.next().ok_or(io::ErrorKind::UnexpectedEof)?, files.next());
     // The kernel drops a file for which there is no descriptor.
     if file.is_none() && kind == [socket::RESUMED_CLIENT] {
@@ -64,6 +66,7 @@ pub(crate) fn receive(mut line: UnixStream, version: u8) -> io::Result<Request> 
         client: client.into(),
         line,
         file,
+        is_read_only,
         login: logins::first_stage(kind[0]),
         rules,
     }))
@@ -146,6 +149,9 @@ fn admit(mut arrival: Arrival, flags: c_int) -> io::Result<c_int> {
     // Without the endpoint the client is served all the same.
     drop(arrival.line.write_all(&[1]));
     arrival.client.set_nonblocking(flags & libc::SOCK_NONBLOCK != 0)?;
+    if arrival.is_read_only {
+        read_only::add(arrival.client.as_raw_fd());
+    }
     logins::set_rules(arrival.client.as_raw_fd(), arrival.rules);
     Handle::Client(arrival.line.as_raw_fd(), arrival.login).note(arrival.client.as_raw_fd())?;
     // It is closed with the client.

@@ -15,7 +15,7 @@ use crate::clients::{self, Bell, Request};
 use crate::server::server;
 use crate::sessions::{self, Client};
 use crate::threads::without_signals;
-use crate::{calls, load, maintenance, memory, pages};
+use crate::{calls, load, maintenance, memory, pages, read_only};
 
 static BELL: Bell<Option<Client>> = Bell::new();
 
@@ -88,4 +88,5 @@ pub unsafe fn answer(accepted: c_int, address: *mut sockaddr, length: *mut sockl
 pub fn before_close(handle: c_int) {
     maintenance::before_close(handle, sessions::drain);
     sessions::before_close(handle);
+    read_only::before_close(handle);
 }

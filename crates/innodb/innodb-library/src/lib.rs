@@ -19,6 +19,7 @@
 //! | [`replication`] | what keeps readers and further writers equal to the writer |
 //! | [`functions`] | the SQL functions that call models and Lambda |
 //! | [`isolation`] | TLS files and root's logins, for a server that runs as a user of its own |
+//! | [`read_only`] | the clients of a read-only endpoint that are on the writer |
 //! | [`read_lease`] | answers wait while the writer has no read lease |
 //! | [`calls`], [`patches`], [`symbols`], [`plugin_variables`], [`thd`], [`threads`] | the functions that were replaced, what the server exports, and the library's threads |
 //!
@@ -52,6 +53,7 @@ pub mod patches;
 pub mod paths;
 pub mod plugin_variables;
 pub mod read_lease;
+pub mod read_only;
 pub mod replication;
 pub mod server;
 pub mod sessions;

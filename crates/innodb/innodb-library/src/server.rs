@@ -94,6 +94,9 @@ pub trait Server: Sync {
     /// The session's names, as far as they are known.
     fn names(&self) -> Names;
 
+    /// The session's connection ID.
+    fn connection_id(&self) -> Option<u64>;
+
     /// The session's connection ID and the text of its statement, which lasts until this thread returns to the server.
     fn statement(&self) -> Option<(u64, &[u8])>;
 

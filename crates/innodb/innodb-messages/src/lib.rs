@@ -58,6 +58,8 @@ pub mod socket {
     pub const NEXT_ORPHAN: u8 = 4;
     /// This byte, a `u32` and that many bytes of rules precede the client of a DB proxy.
     pub const LOGIN_RULES: u8 = 5;
+    /// This bit is added to the byte of a client that may only read.
+    pub const READ_ONLY: u8 = 1 << 7;
 }
 
 /// The server's data directory, in an instance's folder.

@@ -116,6 +116,11 @@ impl Server for MariaDb {
         audit_plugin::names()
     }
 
+    fn connection_id(&self) -> Option<u64> {
+        // SAFETY: the session is this thread's.
+        session().map(|session| unsafe { (THD.id)(session) })
+    }
+
     fn statement(&self) -> Option<(u64, &[u8])> {
         let session = session()?;
         // SAFETY: the session is this thread's, and only its own thread changes its statement.

@@ -115,6 +115,11 @@ impl Server for MySql {
         Names { user, client, database }
     }
 
+    fn connection_id(&self) -> Option<u64> {
+        // SAFETY: the session is this thread's.
+        session().map(|session| unsafe { (THD.id)(session) })
+    }
+
     fn statement(&self) -> Option<(u64, &[u8])> {
         let session = session()?;
         // SAFETY: the session is this thread's, and only its own thread changes its statement.

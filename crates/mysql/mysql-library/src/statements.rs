@@ -6,6 +6,7 @@ use std::io;
 
 use innodb_library::commits::dependencies;
 use innodb_library::patches::Stock;
+use innodb_library::read_only::REFUSAL;
 use innodb_library::server::Scope;
 use innodb_library::{growth, sessions, setup};
 use innodb_messages::Role;
@@ -18,7 +19,6 @@ use crate::thd::{Commands, Session, prevent};
 
 /// The error of a handler for a read-only table.
 const TABLE_IS_READ_ONLY: c_int = 165;
-const MOVED: &str = "This session began on a reader, and is read-only; use the cluster endpoint";
 
 static PREPARE: Commands = Commands::named(&[c"prepare_sql"]);
 static OPEN_HANDLER: Commands = Commands::named(&[c"ha_open"]);
@@ -62,7 +62,7 @@ unsafe extern "C" fn execute(session: Session, is_first_level: bool) -> c_int {
         match setup::setup().role {
             Role::Reader => reader::execute(session, || EXECUTE.get()(session, is_first_level)),
             _ if reader::changes_replication(session) && sessions::is_read_only() => {
-                prevent(MOVED);
+                prevent(REFUSAL);
                 1
             }
             Role::WriterWithReaders => writer::execute(session, depth == 0, run),
@@ -117,11 +117,11 @@ unsafe extern "C" fn assign(variable: &Variable, session: Session, assignment: *
     unsafe { ASSIGN.get()(variable, session, assignment) }
 }
 
-/// A session that has begun on a reader has `super_read_only` on the writer, too.
+/// A read-only session has `super_read_only` on the writer, too.
 unsafe extern "C" fn is_read_only(session: Session, raises: bool) -> bool {
     if setup::role() != Some(Role::Reader) && sessions::is_read_only() {
         if raises {
-            prevent(MOVED);
+            prevent(REFUSAL);
         }
         return true;
     }

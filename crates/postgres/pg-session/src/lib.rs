@@ -23,6 +23,7 @@ pub mod message;
 mod outlook;
 mod patience;
 mod private_channel;
+pub mod read_only;
 pub mod record;
 mod session;
 mod shared_state;

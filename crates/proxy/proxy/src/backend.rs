@@ -1,14 +1,14 @@
 //! A connection to the writer's PostgreSQL, up to the moment at which it and the client go on by themselves.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use metadata_store::message::Instance;
 use supervision::Listener;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use wire_format::handover::Ends;
+use wire_format::handover::{Ends, forwarding_address};
 
 use crate::awake::AwakeLock;
 use crate::handover::{Handovers, Session, Wanted};
@@ -50,15 +50,21 @@ impl Backend {
         instance: &Instance,
         handovers: &Arc<Handovers>,
         origin: Option<Origin>,
+        is_read_only: bool,
     ) -> io::Result<Backend> {
         let awake = postmasters.keep_awake(instance)?;
-        let stream = postmasters.connect(instance, origin.is_some()).await?;
+        let source: Option<fn(u8) -> IpAddr> = match (&origin, is_read_only) {
+            (Some(_), _) => Some(forwarding_address),
+            (None, true) => Some(pg_session::read_only::source_address),
+            (None, false) => None,
+        };
+        let stream = postmasters.connect(instance, source).await?;
         let server = stream.peer_addr()?;
         let ends = Ends {
             endpoint: stream.local_addr()?,
             server_port: server.port(),
         };
-        let session = handovers.register(ends, origin);
+        let session = handovers.register(ends, origin.map(|origin| Origin { is_read_only, ..origin }));
         Ok(Backend {
             stream,
             session,

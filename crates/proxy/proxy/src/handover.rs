@@ -352,10 +352,18 @@ impl Handovers {
                     client,
                     endpoint,
                     rules,
+                    is_read_only,
                     ..
                 } = self.origin(ends).ok_or(io::ErrorKind::NotFound)?;
                 let rules = rules.map(|rules| format!(" {}", rules.encode())).unwrap_or_default();
-                stream.write_all(format!("{client} {endpoint}{rules}").as_bytes()).await
+                let prefix = if is_read_only {
+                    pg_session::read_only::PREFIX
+                } else {
+                    ""
+                };
+                stream
+                    .write_all(format!("{prefix}{client} {endpoint}{rules}").as_bytes())
+                    .await
             }
             (Call::Authenticated(ends), _) => {
                 self.finish_login(ends);

@@ -1,13 +1,12 @@
 //! Where a client comes from, if that is not 127.0.0.1. Its backend asks for this before it consults `pg_hba.conf`.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use login_messages::LoginRules;
 use tokio::net::{TcpSocket, TcpStream};
-use wire_format::handover::forwarding_address;
 
 use crate::hosts::relay::Relayed;
 use crate::logins::PendingLogin;
@@ -23,6 +22,8 @@ pub(crate) struct Origin {
     pub(crate) relayed: Option<Arc<Relayed>>,
     /// Only a client of a DB proxy has them.
     pub(crate) rules: Option<Arc<LoginRules>>,
+    /// It is decided for each connection to a backend.
+    pub(crate) is_read_only: bool,
 }
 
 impl Origin {
@@ -43,19 +44,17 @@ impl Origin {
                 login: None,
                 relayed: relayed.cloned(),
                 rules,
+                is_read_only: false,
             }),
         )
     }
 }
 
-/// Connects to PostgreSQL from an address that makes the backend ask for the [`Origin`].
-pub(crate) async fn connect_forwarded(server: &str) -> io::Result<TcpStream> {
+/// Connects to PostgreSQL from an address that tells the backend something about its client. `source` gives one of 256 such addresses.
+pub(crate) async fn connect_from(source: fn(u8) -> IpAddr, server: &str) -> io::Result<TcpStream> {
     // The kernel does not reuse the port of a bound socket during TIME_WAIT, so a single address would run out of ports.
     static NEXT: AtomicU8 = AtomicU8::new(0);
     let socket = TcpSocket::new_v4()?;
-    socket.bind(SocketAddr::new(
-        forwarding_address(NEXT.fetch_add(1, Ordering::Relaxed)),
-        0,
-    ))?;
+    socket.bind(SocketAddr::new(source(NEXT.fetch_add(1, Ordering::Relaxed)), 0))?;
     socket.connect(server.parse().map_err(io::Error::other)?).await
 }

@@ -9,6 +9,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -19,7 +20,7 @@ use wire_format::broker::READER_FILE;
 
 use crate::awake::{AwakeLock, AwakeLocks};
 use crate::lock::locked;
-use crate::origin::connect_forwarded;
+use crate::origin::connect_from;
 
 /// Whose sockets were seen where writers listen.
 pub(crate) struct Postmasters {
@@ -47,12 +48,12 @@ impl Postmasters {
     }
 
     /// Connects to a writer that takes clients. An error if it is not there or not ready, or if another program is in its place.
-    pub(crate) async fn connect(&self, instance: &Instance, is_forwarded: bool) -> io::Result<TcpStream> {
+    pub(crate) async fn connect(&self, instance: &Instance, source: Option<fn(u8) -> IpAddr>) -> io::Result<TcpStream> {
         // A second time if the postmaster is a new one: by then it is known.
         for _ in 0..2 {
-            let stream = match is_forwarded {
-                true => connect_forwarded(&instance.address).await?,
-                false => TcpStream::connect(&instance.address).await?,
+            let stream = match source {
+                Some(source) => connect_from(source, &instance.address).await?,
+                None => TcpStream::connect(&instance.address).await?,
             };
             let listener = Listener::at(stream.peer_addr()?)?.ok_or(io::ErrorKind::ConnectionReset)?;
             if self.is_known(instance, listener) {

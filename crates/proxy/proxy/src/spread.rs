@@ -17,6 +17,8 @@ pub struct Members {
     pub follows_writer: bool,
     /// Whether its only instance is a reader, if it is the endpoint of an instance of the AWS API.
     pub is_of_reader: Option<bool>,
+    /// Whether its sessions may only read, even on the writer. `Some(false)`: they may write until that changes, and are closed then.
+    pub is_read_only: Option<bool>,
     /// The instances that take its clients.
     pub available: Vec<Instance>,
     /// Where its existing sessions should be.
@@ -97,6 +99,17 @@ impl Spread {
     /// Returns once its only instance has the other role.
     pub(crate) async fn changed_role(&self, was_reader: bool) {
         self.wait_until(|_| self.is_of_reader() == Some(!was_reader)).await;
+    }
+
+    /// See [`Members::is_read_only`].
+    pub(crate) fn is_read_only(&self) -> Option<bool> {
+        let all = self.all.borrow();
+        all.iter().find(|members| members.listen == self.listen)?.is_read_only
+    }
+
+    /// Returns once its sessions may only read.
+    pub(crate) async fn became_read_only(&self) {
+        self.wait_until(|_| self.is_read_only() == Some(true)).await;
     }
 
     async fn wait_until(&self, condition: impl Fn(&[Instance]) -> bool) {

@@ -124,7 +124,13 @@ fn a_session_of_the_reader_endpoint_returns_to_its_reader_and_never_reads_older_
         cluster.borealis(&["start", "reader-1"])?;
         cluster.wait_for("the move to the reader", SOON, |_| is_on_reader())?;
     }
-    Ok(())
+    cluster.borealis(&["stop", "reader-1"])?;
+    readers::check_read_only_on_writer(&cluster, "shop.t")?;
+    // With a thread pool, no client has a thread of its own.
+    cluster.borealis(&["parameter", "set", "thread_handling=pool-of-threads"])?;
+    cluster.borealis(&["restart", "writer"])?;
+    assert_eq!(sql(&cluster, "SELECT @@thread_handling")?, "pool-of-threads");
+    readers::check_read_only_on_writer(&cluster, "shop.t")
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::{Cluster, SOON};
-use mariadb_tests::readers::{endpoint, instances, renewals, wait_until_equal};
+use mariadb_tests::readers::{check_read_only_on_writer, endpoint, instances, renewals, wait_until_equal};
 use mariadb_tests::{Address, Connection};
 
 use crate::{error_of, replace_writer, sql, up};
@@ -129,6 +129,7 @@ fn kills_under_load_leave_the_same_rows(cluster: &Cluster) -> Result<()> {
     })?;
     cluster.borealis(&["stop", "reader-1"])?;
     assert_eq!(session.rows("SELECT @@read_only")?, ["0"]);
+    check_read_only_on_writer(cluster, "shop.t")?;
     cluster.borealis(&["start", "reader-1"])?;
     let began = Instant::now();
     while session.rows("SELECT @@read_only, SLEEP(0.05)")? != ["1\t0"] {

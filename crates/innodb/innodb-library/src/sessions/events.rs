@@ -6,8 +6,8 @@ use session_codec::record::{Cipher, Suite};
 use super::channel::SocketChannel;
 use super::client::{ASSIGNED, Client, FINGERPRINT};
 use super::openssl::Evp;
-use crate::audit;
 use crate::commits::dependencies;
+use crate::{audit, read_only};
 
 fn with_session<R>(action: impl FnOnce(&mut Session<SocketChannel>) -> R) -> Option<R> {
     Client::own()?.with_session(|session, _| action(session))
@@ -18,9 +18,9 @@ pub fn is_resuming() -> bool {
     with_session(|session| session.resumed_account().is_some()) == Some(true)
 }
 
-/// Whether this thread's session has begun on a reader.
+/// Whether this thread's session has begun on a reader, or belongs to a read-only endpoint.
 pub fn is_read_only() -> bool {
-    with_session(|session| session.is_read_only()) == Some(true)
+    with_session(|session| session.is_read_only()) == Some(true) || read_only::applies()
 }
 
 /// Whether this thread's client is known to use another endpoint than the cluster endpoint.

@@ -13,7 +13,7 @@ use super::client::Client;
 use super::shutdown::is_shutting_down;
 use super::tls;
 use crate::calls::{self, checked, told};
-use crate::logins;
+use crate::{logins, read_only};
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn recv(socket: c_int, into: *mut c_void, count: usize, flags: c_int) -> isize {
@@ -38,6 +38,7 @@ unsafe extern "C" fn recv(socket: c_int, into: *mut c_void, count: usize, flags:
 unsafe extern "C" fn send(socket: c_int, bytes: *const c_void, count: usize, flags: c_int) -> isize {
     // SAFETY: the arguments are the caller's.
     let call = || checked(unsafe { calls::send(socket, bytes, count, flags) }).map(isize::cast_unsigned);
+    read_only::before_send(socket);
     let send = || {
         let Some(client) = Client::of(socket).filter(|_| count != 0) else {
             return logins::before_plaintext(socket).and_then(|()| call());

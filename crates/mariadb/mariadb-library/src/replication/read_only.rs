@@ -1,6 +1,8 @@
-//! Keeps a session that has begun on a reader from writing after it has moved to the writer.
+//! Keeps a session that has begun on a reader or at a read-only endpoint from writing on the writer.
 
 use std::ffi::c_int;
+
+use innodb_library::read_only::REFUSAL;
 
 use super::definitions::is_ddl;
 use super::growth;
@@ -8,8 +10,6 @@ use super::server::{LOCK, TABLE_IS_READ_ONLY, refuse};
 use crate::sessions::is_read_only;
 use crate::tables::{self, Handler, Kind};
 use crate::thd::{Commands, Session, is_in_transaction};
-
-const REFUSAL: &str = "This session began on a reader, and is read-only; use the cluster endpoint";
 
 /// `read_only` does not prevent these.
 pub(super) static REFUSED: Commands = Commands::named(&[

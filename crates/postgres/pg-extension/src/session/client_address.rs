@@ -9,13 +9,14 @@
 
 use std::ffi::{c_char, c_int};
 use std::io::{self, Read};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use libc::{sockaddr, socklen_t};
 use login_messages::LoginRules;
+use pg_session::read_only;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use wire_format::handover::{Call, Ends};
@@ -27,6 +28,7 @@ use crate::session::client_socket::{self, Port, store_address};
 use crate::session::endpoint;
 
 static IS_FOREIGN_LOOPBACK: AtomicBool = AtomicBool::new(false);
+static IS_READ_ONLY: AtomicBool = AtomicBool::new(false);
 static RULES: OnceLock<LoginRules> = OnceLock::new();
 
 /// What the endpoint requires of the login, if it belongs to a DB proxy.
@@ -37,6 +39,11 @@ pub fn rules() -> Option<&'static LoginRules> {
 /// Whether the client has a loopback address on another host.
 pub fn is_foreign_loopback() -> bool {
     IS_FOREIGN_LOOPBACK.load(Ordering::Relaxed)
+}
+
+/// Whether the endpoint lets this process's first client only read. It answers yes once, because later clients have their own endpoints.
+pub fn take_read_only() -> bool {
+    IS_READ_ONLY.swap(false, Ordering::Relaxed)
 }
 
 /// In the postmaster.
@@ -83,6 +90,13 @@ fn replace_addresses(port: &mut Port) {
         return;
     }
     let found = match client_socket::connection() {
+        Some((_, ends)) if read_only::is_source(ends.endpoint.ip()) => {
+            IS_READ_ONLY.store(true, Ordering::Relaxed);
+            return store_address(
+                SocketAddr::from((Ipv4Addr::LOCALHOST, ends.endpoint.port())),
+                &mut port.raddr,
+            );
+        }
         Some((_, ends)) if !ends.is_forwarded() => return,
         Some((connection, ends)) => ask(&connection, ends),
         // A connection that was reset has no peer address any more, but may still have bytes to read.
@@ -119,7 +133,12 @@ fn ask(connection: &TcpStream, ends: Ends) -> io::Result<Option<[SocketAddr; 2]>
     stream.set_read_timeout(Some(limit))?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
-    let (client, mut endpoint) = answer.split_once(' ').ok_or(io::ErrorKind::NotFound)?;
+    let addresses = answer.strip_prefix(read_only::PREFIX);
+    IS_READ_ONLY.store(addresses.is_some(), Ordering::Relaxed);
+    let (client, mut endpoint) = addresses
+        .unwrap_or(&answer)
+        .split_once(' ')
+        .ok_or(io::ErrorKind::NotFound)?;
     if let Some((address, rules)) = endpoint.split_once(' ') {
         RULES.get_or_init(|| LoginRules::decode(rules));
         endpoint = address;

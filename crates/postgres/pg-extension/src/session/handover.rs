@@ -101,6 +101,7 @@ pub unsafe fn take_client(port: *mut Port) {
     }
     if channel.is_none() {
         direct_clients::count_in();
+        pooling::note_unattached_login();
     }
     let Some(given) = given else {
         return client_address::report_authenticated();

@@ -52,6 +52,7 @@ pub use last_async_commit::note_async_commit;
 pub use libraries::{has_only_known_libraries, loaded_libraries, warn_of_unknown_libraries};
 pub use login::{keep_rules, note_own_authentication_hook, was_admitted_by_location};
 use pg_session::{Change, SharedState, Topic};
+pub use read_only::note_unattached_login;
 pub use readmission::reserve_names;
 pub use routines::note_function_use;
 pub use statements::{

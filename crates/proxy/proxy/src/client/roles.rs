@@ -1,32 +1,66 @@
-//! Disconnects the clients of an instance endpoint when a failover changes that instance's role.
+//! What an endpoint's clients may do, and their disconnection when that changes.
 //!
-//! Aurora restarts both instances, and AWS's drivers notice the new roles only by that.
+//! A failover changes the role of an instance endpoint. Aurora restarts both instances, and AWS's drivers notice the new roles only by
+//! that. The reader endpoint of a cluster without readers has sessions that can write, and those must not outlast that state.
 
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
 
 use super::Endpoint;
+use crate::access::Access;
 use crate::spread::Spread;
 
-/// The role that the endpoint's instance had when this proxy began to serve a client.
+/// The role in which this proxy began to serve a client.
 pub(super) struct Role<'a> {
-    spread: &'a Spread,
-    is_reader: bool,
+    kind: Kind<'a>,
     client: OwnedFd,
 }
 
+enum Kind<'a> {
+    /// The endpoint of an instance of the AWS API, and whether that is a reader.
+    Instance(&'a Spread, bool),
+    /// The reader endpoint of a cluster without readers.
+    WithoutReaders(&'a Spread),
+    /// The endpoint with this port stands in at this address of a reader endpoint that does not exist yet.
+    StandIn(&'a Access, u16, SocketAddr),
+}
+
 impl Endpoint {
-    /// `None` unless this is the endpoint of an instance of the AWS API.
+    /// Whether its sessions may only read, on any instance.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.spread.as_ref().and_then(Spread::is_read_only) == Some(true)
+    }
+
+    /// `None` if no change of a role concerns this client.
     pub(super) fn role(&self, client: impl AsFd) -> io::Result<Option<Role<'_>>> {
-        let Some((spread, Some(is_reader))) = self.spread.as_ref().map(|spread| (spread, spread.is_of_reader())) else {
-            return Ok(None);
+        let kind = match &self.spread {
+            Some(spread) if spread.is_read_only() == Some(false) => Some(Kind::WithoutReaders(spread)),
+            Some(spread) => spread.is_of_reader().map(|is_reader| Kind::Instance(spread, is_reader)),
+            None => SocketAddr::try_from(rustix::net::getsockname(&client)?)
+                .ok()
+                .filter(|local| self.access.is_of_readers(*local))
+                .map(|local| Kind::StandIn(&self.access, self.port, local)),
         };
-        Ok(Some(Role {
-            spread,
-            is_reader,
-            client: client.as_fd().try_clone_to_owned()?,
-        }))
+        let Some(kind) = kind else { return Ok(None) };
+        let client = client.as_fd().try_clone_to_owned()?;
+        Ok(Some(Role { kind, client }))
+    }
+}
+
+impl Kind<'_> {
+    async fn ended(&self) {
+        match *self {
+            Kind::Instance(spread, is_reader) => spread.changed_role(is_reader).await,
+            Kind::WithoutReaders(spread) => spread.became_read_only().await,
+            Kind::StandIn(access, port, local) => {
+                let mut admission = access.admission.subscribe();
+                while !access.endpoint_at(local).is_ok_and(|now| now != port) {
+                    admission.changed().await.expect("the sender is borrowed");
+                }
+            }
+        }
     }
 }
 
@@ -36,7 +70,7 @@ impl Role<'_> {
         let mut serving = pin!(serving);
         tokio::select! {
             biased;
-            () = self.spread.changed_role(self.is_reader) => {}
+            () = self.kind.ended() => {}
             served = &mut serving => return served,
         }
         // It fails only if the client has left. The session then ends in the same way.

@@ -314,16 +314,15 @@ impl Endpoint {
         if is_remote || route_request.has_backlog {
             return Ok(Step::Found(Found::Remote(self.open_tunnel(instance).await?)));
         }
+        // Only a new backend learns that its client may only read.
+        let may_reuse = route_request.startup.can_reuse_backend() && !self.is_read_only();
         if let Some((pools, pool_key)) = self
             .pools
             .as_ref()
             .zip(route_request.pool_key)
             .filter(|_| granted.is_none())
         {
-            let startup = route_request
-                .startup
-                .can_reuse_backend()
-                .then(|| route_request.startup.message().clone());
+            let startup = may_reuse.then(|| route_request.startup.message().clone());
             let mut ticket =
                 pools
                     .of(instance)
@@ -339,7 +338,11 @@ impl Endpoint {
                 return Ok(Step::Found(Found::Free(instance.clone(), slot, free)));
             }
             Some(Granted::PoolSlot(slot, Grant::InPlaceOf(mut free))) => {
-                let offer = free.offer(route_request.startup).await;
+                let offer = if may_reuse {
+                    free.offer(route_request.startup).await
+                } else {
+                    None
+                };
                 if let Some((key, is_superuser)) = offer.filter(|(key, _)| !self.handovers.pooled_sessions.has(*key)) {
                     let notes = Notes::new(route_request.startup, key, is_superuser, instance.clone());
                     return Ok(Step::Found(Found::Offered(notes, slot, free)));
@@ -376,10 +379,12 @@ impl Endpoint {
     }
 
     async fn connected(&self, startup: &Startup, instance: &Instance, already: Option<Backend>) -> io::Result<Backend> {
-        match already {
-            Some(backend) => Ok(backend),
-            None => Backend::connect(&self.postmasters, instance, &self.handovers, startup.origin.clone()).await,
+        if let Some(backend) = already {
+            return Ok(backend);
         }
+        // The state of a returning session says whether it is read-only.
+        let (origin, is_read_only) = (startup.origin.clone(), self.is_read_only() && !startup.is_returning);
+        Backend::connect(&self.postmasters, instance, &self.handovers, origin, is_read_only).await
     }
 
     /// Returns once this instance takes no new clients of the endpoint any more.

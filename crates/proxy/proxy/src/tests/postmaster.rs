@@ -14,7 +14,7 @@ async fn only_the_writers_own_postmaster_is_connected_to_once_it_is_ready() {
     let writer = writer("instance-1", &listener).expect("a writer");
     let connected = async || {
         postmasters
-            .connect(&writer, false)
+            .connect(&writer, None)
             .await
             .map(drop)
             .map_err(|error| error.kind())

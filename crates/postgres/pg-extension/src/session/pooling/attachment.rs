@@ -29,7 +29,7 @@ pub(super) struct Attachment {
     pub(super) is_doomed: bool,
     /// Its transaction has had an effect that no rollback undoes.
     pub(super) has_lasting_effect: bool,
-    /// Its session has begun on a reader.
+    /// Its session has begun on a reader, or at a read-only endpoint.
     pub(super) is_read_only: bool,
     /// The end of its last asynchronous commit, until that is known to be durable.
     pub(super) last_async_commit: Option<Lsn>,

@@ -108,6 +108,8 @@ impl Utility {
     /// # Safety
     /// The arguments must be those of PostgreSQL's call, and the result must not outlive that.
     pub unsafe fn begin(planned: *const PlannedStmt, text: *const c_char, is_at_top: bool) -> Option<Utility> {
+        // SAFETY: see above.
+        unsafe { read_only::check_utility((*planned).utilityStmt) };
         attachment::in_request(|_| ())?;
         // SAFETY: see above; each cast follows the node's tag.
         unsafe {
@@ -116,7 +118,6 @@ impl Utility {
                 before_transaction_statement(*statement.cast());
             } else {
                 before_execution();
-                read_only::check_utility((*statement).type_);
                 effects::note_utility(statement);
                 attachment::with(|attachment| attachment.may_have_changed = true);
             }
@@ -192,7 +193,6 @@ fn before_transaction_statement(statement: pg_sys::TransactionStmt) {
             before_execution();
         }
         Kind::TRANS_STMT_COMMIT_PREPARED | Kind::TRANS_STMT_ROLLBACK_PREPARED => {
-            read_only::check_write();
             before_execution();
             attachment::with(|attachment| attachment.shared_state.note_lasting());
         }
@@ -213,6 +213,7 @@ fn discard_sequences() {
 
 /// Records a commit in the shared state before it happens.
 pub fn on_transaction_event(event: XactEvent::Type) {
+    read_only::on_transaction_event(event);
     let is_commit = matches!(
         event,
         XactEvent::XACT_EVENT_PRE_COMMIT | XactEvent::XACT_EVENT_PRE_PREPARE
@@ -234,10 +235,6 @@ fn before_commit(event: XactEvent::Type) {
     session::note_commit();
     let transaction = unguarded::GetTopFullTransactionIdIfAny().value;
     let has_written = transaction != 0;
-    // Not every function that writes checks the transaction's mode.
-    if has_written {
-        read_only::check_write();
-    }
     let writer_epoch = has_written
         .then(attachment::writer_epoch)
         .flatten()

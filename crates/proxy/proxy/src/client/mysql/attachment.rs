@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use innodb_messages::maintenance;
-use innodb_messages::socket::LOGIN_RULES;
+use innodb_messages::socket::{LOGIN_RULES, READ_ONLY};
 use metadata_store::message::Instance;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
@@ -121,6 +121,7 @@ impl Endpoint {
             &[client.as_fd(), file.as_fd()][..=usize::from(server.keeps_sessions)],
             &mut server.line,
         );
+        let kind = if self.is_read_only() { kind | READ_ONLY } else { kind };
         let is_taken = async {
             if let Some(rules) = self.rules().map(|rules| rules.encode()) {
                 let message = [
