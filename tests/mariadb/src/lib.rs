@@ -5,6 +5,7 @@
 mod connection;
 pub mod differential;
 pub mod drivers;
+pub mod failover;
 pub mod kills;
 mod ledger;
 pub mod oracle;

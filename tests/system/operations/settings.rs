@@ -52,10 +52,11 @@ fn libraries_to_preload_are_named_in_the_file_or_with_alter_system() -> Result<(
     cluster.sql("ALTER SYSTEM SET shared_preload_libraries = auto_explain")?;
     cluster.sql("ALTER SYSTEM SET work_mem = '5MB'")?;
     cluster.borealis(&["failover"])?;
-    cluster.wait_for("the next writer", SOON, |cluster| {
-        let writer = cluster.writer()?;
-        Ok(writer["name"] == "instance-2" && writer["state"] == "available")
-    })?;
+    let writer = cluster.writer()?;
+    ensure!(
+        writer["name"] == "instance-2" && writer["state"] == "available",
+        "{writer}"
+    );
     ensure!(loaded(&cluster)? == "borealis,auto_explain", "{}", loaded(&cluster)?);
     ensure!(cluster.sql("SHOW work_mem")? == "5MB", "work_mem is lost");
     Ok(())

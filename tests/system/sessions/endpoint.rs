@@ -119,8 +119,10 @@ fn a_failover_cuts_the_tied_clients_of_a_frozen_writer() -> Result<()> {
     ensure!(session.ask("LISTEN news; SELECT 'in'")? == "in", "no session");
     let old = cluster.writer()?["name"].as_str().context("its name")?.to_owned();
     cluster.borealis(&["pause", "writer"])?;
-    cluster.borealis(&["failover"])?;
-    cluster.wait_for("the next writer", SOON, |cluster| Ok(cluster.sql("SELECT 1").is_ok()))?;
+    let plan = cluster.borealis(&["failover", "--dry-run"])?;
+    ensure!(plan.contains("close 1 pinned session"), "{plan}");
+    let said = cluster.borealis(&["failover"])?;
+    ensure!(said.contains("1 pinned session was closed"), "{said}");
     ensure!(session.was_cut()?, "the session with {old} goes on");
     let text = cluster.borealis(&["status"])?;
     let line = text.lines().find(|line| line.starts_with(&old)).context("its line")?;

@@ -85,8 +85,9 @@ export const failOver = (cluster, readers, hasSeveralWriters) => ({
       ? "Writes pause briefly, and no commit is lost. A transaction that does not end within 3 seconds is rolled back."
       : "The cluster is unavailable until the new instance has started, and clients may have to reconnect. No commit is lost.",
   request: ({ to }) => ({ operation: "FailOver", input: { to: to || null }, command: ["failover", ...(to ? ["--to", to] : [])] }),
-  outcome: ({ writer, writes_paused_ms: pause }) =>
-    `${writer} is the writer now${pause === null ? "" : `; writes were paused for ${pause} ms`}.`,
+  outcome: ({ writer, writes_paused_ms: pause, sessions_closed: closed }) =>
+    `${writer} is the writer now${pause === null ? "" : `; writes were paused for ${pause} ms`}.` +
+    (closed ? ` Pinned sessions closed: ${closed}.` : ""),
 });
 
 /** @type {(cluster: string, engine: string) => Action} */

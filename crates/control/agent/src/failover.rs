@@ -160,11 +160,10 @@ impl Execution<'_> {
                 Step::Commit(plan) => {
                     let agent = &mut *self.agent.borrow_mut();
                     agent.complete_failover(&plan, &previous)?;
-                    let is_promotion = matches!(plan.changes[..], [Change::Promote(_)]);
                     return Ok(FailedOver {
                         writer: agent.last_writer().context("no instance is the writer")?,
                         previous,
-                        held: self.held_since.filter(|_| is_promotion).map(|since| since.elapsed()),
+                        held: self.held_since.map(|since| since.elapsed()),
                     });
                 }
                 Step::Abandon(refusal) => return Err(explain(refusal).into()),
@@ -268,6 +267,7 @@ impl Execution<'_> {
         };
         let layout = self.agent.borrow().layout.clone();
         self.agent.borrow_mut().keep_down(&writer, true);
+        self.held_since.get_or_insert_with(Instant::now);
         let shutdown = async {
             if let Err(error) = maintenance::ask::<()>(&layout, &writer, Request::Drain).await {
                 tracing::warn!(writer, "writer.drain: its transactions are rolled back: {error:#}");

@@ -267,7 +267,7 @@ pub struct FailedOver {
     pub writer: String,
     /// The writer before it.
     pub previous: String,
-    /// If a reader was promoted: for how long writes have been held so far.
+    /// For how long writes have been held so far, if this agent knows it.
     pub held: Option<Duration>,
 }
 

@@ -177,7 +177,8 @@ fn topology(cluster: &Cluster, hosts: &Hosts, answers: &[Answer<'_>]) -> Topolog
     }
 }
 
-fn is_working_writer(status: &InstanceStatus) -> bool {
+/// Whether it is a writer that nothing keeps from committing, once it accepts clients.
+pub fn is_working_writer(status: &InstanceStatus) -> bool {
     let can_commit = status.quorum.write == Quorum::Ok && status.holds_lease != Some(false) && !status.is_stalled();
     status.role == Some(Role::Writer) && can_commit
 }

@@ -121,12 +121,18 @@ fn print_failover(outcome: &FailedOver) {
         output::instance_name(&outcome.writer, outcome.identifier.as_deref()),
         &outcome.previous,
     );
+    let closed = match outcome.sessions_closed {
+        None => "; an unknown number of sessions was closed".to_owned(),
+        Some(0) => String::new(),
+        Some(1) => "; 1 pinned session was closed".to_owned(),
+        Some(count) => format!("; {count} pinned sessions were closed"),
+    };
     let Some((paused_ms, count)) = outcome.writes_paused_ms.zip(outcome.readers_following) else {
-        return println!("{writer} takes over from {previous}");
+        return println!("{writer} takes over from {previous}{closed}");
     };
     let followers = match count {
         1 => "1 reader follows".to_owned(),
         _ => format!("{count} readers follow"),
     };
-    println!("{writer} is the writer now; writes were paused for {paused_ms} ms, {followers}");
+    println!("{writer} is the writer now; writes were paused for {paused_ms} ms, {followers}{closed}");
 }

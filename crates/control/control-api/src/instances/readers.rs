@@ -107,8 +107,11 @@ pub struct FailedOver {
     pub tags: BTreeMap<String, String>,
     /// The previous writer.
     pub previous: String,
-    /// For how long writes were paused. It is null if a new instance takes over, which may still be starting.
+    /// For how long writes were paused. It is null with several writers, and if no server is to commit here.
     pub writes_paused_ms: Option<u64>,
-    /// How many readers receive the new writer's log. It is null if a new instance takes over.
+    /// How many readers receive the new writer's log. It is null in the same cases.
     pub readers_following: Option<usize>,
+    /// How many sessions of the endpoints were pinned to a server that has ended. It is null if no proxy has answered.
+    #[serde(default)]
+    pub sessions_closed: Option<usize>,
 }

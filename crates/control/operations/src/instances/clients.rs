@@ -53,7 +53,8 @@ impl Change for TerminateClients {
 
     fn apply(self, context: &Context<'_>) -> Result<Termination> {
         let (mut terminated, mut pending) = (Vec::new(), Vec::new());
-        for outcome in ask_proxies::<proxy::Termination>(context, Call::Terminate, Some(&selection(&self)?))? {
+        for outcome in ask_proxies::<proxy::Termination>(context, |_| true, Call::Terminate, Some(&selection(&self)?))?
+        {
             terminated.extend(described(outcome.terminated));
             pending.extend(described(outcome.pending));
         }
@@ -89,12 +90,18 @@ fn described(sessions: Vec<ClientSession>) -> Vec<Client> {
 }
 
 fn list(context: &Context<'_>) -> Result<Vec<ClientSession>> {
-    Ok(ask_proxies::<Vec<ClientSession>>(context, Call::List, None)?.concat())
+    list_on(context, |_| true)
 }
 
-/// Asks all proxies at once. Each session is in the table of one of them. It fails only if none answers, and warns otherwise.
+/// The sessions in the tables of some hosts' proxies, which are those that the instances there have.
+pub(super) fn list_on(context: &Context<'_>, is_asked: impl Fn(&str) -> bool) -> Result<Vec<ClientSession>> {
+    Ok(ask_proxies::<Vec<ClientSession>>(context, is_asked, Call::List, None)?.concat())
+}
+
+/// Asks the proxies of these hosts at once. Each session is in the table of one of them. It fails only if none answers, and warns otherwise.
 fn ask_proxies<T: DeserializeOwned + Send>(
     context: &Context<'_>,
+    is_asked: impl Fn(&str) -> bool,
     call: Call,
     selection: Option<&Selection>,
 ) -> Result<Vec<T>> {
@@ -122,7 +129,11 @@ fn ask_proxies<T: DeserializeOwned + Send>(
     };
     let answers: Vec<T> = std::thread::scope(|scope| {
         let mut asked = Vec::new();
-        for (name, _) in hosts.members.iter().filter(|(_, host)| host.runs_proxies()) {
+        for (name, _) in hosts
+            .members
+            .iter()
+            .filter(|(name, host)| host.runs_proxies() && is_asked(name))
+        {
             let socket = if *name == hosts.own {
                 socket.clone()
             } else {

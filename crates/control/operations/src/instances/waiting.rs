@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use cluster_config::engines;
 use cluster_records::global;
 use cluster_records::layout::{Cluster, Layout};
-use compute::status::Role;
+use compute::status::{InstanceStatus, Role};
 use control_api::{Error, ErrorCode, error, fail};
 use daemon_clients::probe::instance_status_blocking;
 use daemon_clients::wait::Wait;
@@ -15,6 +15,8 @@ use supervision::Listener;
 
 /// How long an operation waits for an instance. The instance itself keeps trying.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for the writer after a failover, which may have to recover from a crash.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How long the proxy takes at most to notice a change of the instances or the endpoints.
 pub(crate) const PROXY_DELAY: Duration = members::PAUSE.saturating_mul(2);
@@ -36,11 +38,28 @@ pub(crate) fn wait_for_readers<'a>(layout: &Layout, names: impl IntoIterator<Ite
 
 /// Waits until an instance is available in this role.
 pub(crate) fn wait_for(layout: &Layout, name: &str, role: Role) -> Result<()> {
-    let wait = Wait::up_to(READY_TIMEOUT);
+    wait_until(layout, name, role, READY_TIMEOUT, InstanceStatus::accepts_clients)
+}
+
+/// Waits until an instance is the writer, and commits.
+pub(crate) fn wait_for_commits(layout: &Layout, name: &str) -> Result<()> {
+    wait_until(layout, name, Role::Writer, FAILOVER_TIMEOUT, |status| {
+        status.is_paused || (status.accepts_clients() && members::is_working_writer(status))
+    })
+}
+
+fn wait_until(
+    layout: &Layout,
+    name: &str,
+    role: Role,
+    limit: Duration,
+    is_ready: impl Fn(&InstanceStatus) -> bool,
+) -> Result<()> {
+    let wait = Wait::up_to(limit);
     loop {
         let answer = instance_status_blocking(layout, name);
         if let Ok(status) = &answer {
-            if status.role == Some(role) && status.accepts_clients() {
+            if status.role == Some(role) && is_ready(status) {
                 return Ok(());
             }
             if let Some(failure) = &status.failure {
