@@ -1,6 +1,7 @@
 //! Connection pooling and the isolation of pooled sessions.
 
 mod differential;
+mod extensions;
 pub(crate) mod isolation;
 mod logins;
 mod multiplexing;

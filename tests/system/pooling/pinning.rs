@@ -18,7 +18,7 @@ Datum count_up(PG_FUNCTION_ARGS) { static int count; PG_RETURN_INT32(++count); }
 "#;
 
 /// The reasons of all pinned sessions, sorted.
-fn pins(cluster: &Cluster) -> Result<String> {
+pub(super) fn pins(cluster: &Cluster) -> Result<String> {
     let clients: Vec<Value> = serde_json::from_str(&cluster.borealis(&["clients", "--tied", "--json"])?)?;
     let mut reasons: Vec<_> = clients.iter().filter_map(|client| client["tie"].as_str()).collect();
     reasons.sort_unstable();

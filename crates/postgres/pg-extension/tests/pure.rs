@@ -389,11 +389,16 @@ fn pages_are_announced_in_runs() {
 fn only_known_and_allowed_libraries_are_poolable() {
     use library_names::{is_poolable, name_of};
     assert!(is_poolable(name_of("/usr/lib/postgresql/15/lib/hstore.so"), ""));
-    for unknown in ["dblink", "refint", "plperl", "hstore_plperl", "postgis-3"] {
-        assert!(!is_poolable(unknown, "postgis, vector"), "{unknown}");
+    assert!(
+        ["postgis-3", "vector", "pg_cron"]
+            .iter()
+            .all(|name| is_poolable(name, ""))
+    );
+    for unknown in ["dblink", "refint", "plperl", "hstore_plperl", "postgis_raster-3"] {
+        assert!(!is_poolable(unknown, "postgis_raster, rum"), "{unknown}");
     }
-    for allowed in ["postgis-3", "vector , \"postgis-3\"", "$libdir/postgis-3.so,"] {
-        assert!(is_poolable("postgis-3", allowed), "{allowed}");
+    for allowed in ["rum", "other , \"rum\"", "$libdir/rum.so,"] {
+        assert!(is_poolable("rum", allowed), "{allowed}");
     }
 }
 

@@ -73,6 +73,7 @@ pub const TESTS: &[Need] = &[
     SHLIBDEPS,
     JQ,
     PG_CRON,
+    POSTGIS,
     Need {
         what: "wal2json, for the tests of logical replication",
         files: &["/usr/lib/postgresql/{major}/lib/wal2json.so"],
@@ -404,13 +405,15 @@ const PG_CRON: Need = Need {
     package: "postgresql-{major}-cron",
 };
 
+const POSTGIS: Need = Need {
+    what: "PostGIS",
+    files: &["/usr/share/postgresql/{major}/extension/postgis.control"],
+    package: "postgresql-{major}-postgis-3",
+};
+
 /// What `extensions` needs beside: extensions that are packages of their own.
 pub const EXTENSIONS: &[Need] = &[
-    Need {
-        what: "PostGIS",
-        files: &["/usr/share/postgresql/{major}/extension/postgis.control"],
-        package: "postgresql-{major}-postgis-3",
-    },
+    POSTGIS,
     Need {
         what: "RUM",
         files: &["/usr/share/postgresql/{major}/extension/rum.control"],

@@ -16,6 +16,7 @@ const SYSTEM: &str = "system";
 const CLUSTER_PROGRAMS: [&str; 4] = [SYSTEM, "mariadb", "mysql", "upgrade"];
 /// The system tests whose names begin like this also run on the newest version in `make test`, even if they are long tests otherwise.
 const ON_NEWEST: &[&str] = &[
+    "pooling::extensions::a_session_of_pgvector",
     "postgresql::compare_mode::every_page_read_back",
     "postgresql::prefetching::",
     "postgresql::server_bugs::",

@@ -14,6 +14,9 @@ const KNOWN: &str = "borealis plpgsql llvmjit dict_snowball libpqwalreceiver pgo
     utf8_and_big5 utf8_and_cyrillic utf8_and_euc2004 utf8_and_euc_cn utf8_and_euc_jp utf8_and_euc_kr utf8_and_euc_tw utf8_and_gb18030
     utf8_and_gbk utf8_and_iso8859 utf8_and_iso8859_1 utf8_and_johab utf8_and_sjis utf8_and_sjis2004 utf8_and_uhc utf8_and_win";
 
+/// The same holds for these, which are no part of PostgreSQL. `postgis_raster` is absent on purpose, because GDAL has state of its own.
+const THIRD_PARTY: &str = "pg_cron postgis-3 vector";
+
 /// The known libraries that read or write rows past the executor, or that send them to a file, a program or another server.
 const UNCONTAINED: &str =
     "adminpack amcheck file_fdw lo pageinspect pg_logicalinspect pg_surgery pg_visibility pg_walinspect pgrowlocks
@@ -28,10 +31,19 @@ pub fn name_of(path: &str) -> &str {
 /// Whether sessions may share a backend that has this library. `allowed` is the value of `borealis.poolable_libraries`.
 pub fn is_poolable(name: &str, allowed: &str) -> bool {
     let allowed = allowed.split(',').map(|entry| name_of(entry.trim().trim_matches('"')));
-    KNOWN.split_whitespace().chain(allowed).any(|poolable| poolable == name)
+    is_known(name)
+        || THIRD_PARTY
+            .split_whitespace()
+            .chain(allowed)
+            .any(|poolable| poolable == name)
+}
+
+/// Whether all of a library's code was examined, and not only its state.
+pub fn is_known(name: &str) -> bool {
+    KNOWN.split_whitespace().any(|known| known == name)
 }
 
 /// Whether a library is known to reach rows only through the executor, and to send them nowhere.
 pub fn is_contained(name: &str) -> bool {
-    is_poolable(name, "") && !UNCONTAINED.split_whitespace().any(|uncontained| uncontained == name)
+    is_known(name) && !UNCONTAINED.split_whitespace().any(|uncontained| uncontained == name)
 }

@@ -40,6 +40,9 @@ static SESSION_LEVEL: AtomicI32 = AtomicI32::new(UNCHANGED);
 struct Signal {
     number: c_int,
     previous: AtomicUsize,
+    /// PostgreSQL's own handler. That of a library, such as PostGIS, is `previous` instead, and calls ours in its place.
+    first: AtomicUsize,
+    is_forwarding: AtomicBool,
     arrived: AtomicBool,
 }
 
@@ -50,6 +53,8 @@ impl Signal {
         Signal {
             number,
             previous: AtomicUsize::new(0),
+            first: AtomicUsize::new(0),
+            is_forwarding: AtomicBool::new(false),
             arrived: AtomicBool::new(false),
         }
     }
@@ -66,6 +71,9 @@ impl Signal {
             if !known || handler == ours || handler == libc::SIG_DFL || handler == libc::SIG_IGN {
                 return;
             }
+            if self.previous.load(Ordering::SeqCst) == 0 {
+                self.first.store(handler, Ordering::SeqCst);
+            }
             self.previous.store(handler, Ordering::SeqCst);
             action.sa_sigaction = ours;
             libc::sigaction(self.number, &raw const action, std::ptr::null_mut());
@@ -73,9 +81,11 @@ impl Signal {
     }
 
     fn forward(&self) {
-        let previous = self.previous.load(Ordering::SeqCst);
-        // SAFETY: the address came from `sigaction`, of a handler of PostgreSQL, all of which take the number.
-        unsafe { std::mem::transmute::<usize, extern "C" fn(c_int)>(previous)(self.number) }
+        let is_nested = self.is_forwarding.swap(true, Ordering::SeqCst);
+        let handler = if is_nested { &self.first } else { &self.previous }.load(Ordering::SeqCst);
+        // SAFETY: the address came from `sigaction`, of a handler of PostgreSQL or of a library, all of which take the number.
+        unsafe { std::mem::transmute::<usize, extern "C" fn(c_int)>(handler)(self.number) };
+        self.is_forwarding.store(is_nested, Ordering::SeqCst);
     }
 }
 
@@ -84,6 +94,9 @@ extern "C" fn on_signal(number: c_int) {
     let Some(signal) = SIGNALS.iter().find(|signal| signal.number == number) else {
         return;
     };
+    if number == libc::SIGINT {
+        pooling::note_interrupt();
+    }
     if !HELD.load(Ordering::SeqCst) {
         return signal.forward();
     }

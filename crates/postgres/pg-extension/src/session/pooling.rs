@@ -49,7 +49,7 @@ use std::os::unix::net::UnixStream;
 pub use attachment::outlives_server;
 pub use channel::SharedChannel;
 pub use last_async_commit::note_async_commit;
-pub use libraries::{has_only_known_libraries, loaded_libraries, warn_of_unknown_libraries};
+pub use libraries::{has_only_known_libraries, loaded_libraries, note_interrupt, warn_of_unknown_libraries};
 pub use login::{keep_rules, note_own_authentication_hook, was_admitted_by_location};
 use pg_session::{Change, SharedState, Topic};
 pub use read_only::note_unattached_login;

@@ -90,6 +90,7 @@ pub(super) fn expose(exposure: Exposure) {
 
 /// Resets what no two sessions share, outside of a transaction. Returns whether anything was lost that is expensive to rebuild.
 pub(super) fn leave_session() -> bool {
+    libraries::forget_interrupt();
     let had_functions = (HAS_SQL_FUNCTIONS || libraries::has_plpgsql()) && invalidate_functions();
     libraries::close_foreign_connections() || had_functions
 }

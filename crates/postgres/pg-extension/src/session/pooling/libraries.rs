@@ -9,17 +9,18 @@ use std::ffi::{CStr, CString, OsStr};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 use std::ptr::null_mut;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use pg_session::PinReason;
 
 use super::attachment;
 use crate::binding::pg_sys::{self, PGFunction};
-use crate::binding::{self, PgLogLevel, PgSqlErrorCode, pg_guard_ffi_boundary};
+use crate::binding::{self, PgLogLevel, PgSqlErrorCode, Spi, pg_guard_ffi_boundary};
 use crate::configuration::settings;
 use crate::server::builtin_functions::Function;
-use crate::server::library_names::{is_poolable, name_of};
+use crate::server::library_names::{is_known, is_poolable, name_of};
 use crate::server::process_local::ProcessLocal;
-use crate::server::{errors, unguarded};
+use crate::server::{errors, own_transaction, unguarded};
 use crate::version::caches::HAS_ISN_SETTING;
 
 /// Every server has preloaded this library, from its own cluster's directory.
@@ -37,11 +38,12 @@ struct Library {
 struct Summary {
     /// The size of PostgreSQL's list and the time of the last reload. The rest is valid while they stay the same.
     made_for: (usize, pg_sys::TimestampTz),
-    /// Unlike the next two, this also counts the libraries on the operator's list.
+    /// Unlike the next two, this also counts poolable libraries.
     has_third_party: bool,
     has_unknown: bool,
     uses_unknown: bool,
     has_plpgsql: bool,
+    has_postgis: bool,
     isn_is_weak: PGFunction,
     fdw_disconnect: PGFunction,
 }
@@ -54,9 +56,13 @@ static SUMMARY: ProcessLocal<Cell<Summary>> = ProcessLocal(Cell::new(Summary {
     has_unknown: false,
     uses_unknown: false,
     has_plpgsql: false,
+    has_postgis: false,
     isn_is_weak: None,
     fdw_disconnect: None,
 }));
+
+/// The process has got SIGINT since it last changed its session.
+static WAS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// The paths of all loaded libraries, each with its zero, and a final zero.
 pub(super) fn serialized() -> Vec<u8> {
@@ -146,10 +152,11 @@ fn summarize(made_for: (usize, pg_sys::TimestampTz)) {
     let path_of = |library: &str| all.iter().find(|(name, _)| name == library).map(|(_, path)| path);
     let before = SUMMARY.replace(Summary {
         made_for,
-        has_third_party: all.iter().any(|(name, _)| !is_poolable(name, "")),
+        has_third_party: all.iter().any(|(name, _)| !is_known(name)),
         has_unknown,
         uses_unknown: !pinning.is_empty(),
         has_plpgsql: path_of("plpgsql").is_some(),
+        has_postgis: path_of("postgis-3").is_some(),
         isn_is_weak: path_of("isn")
             .filter(|_| !HAS_ISN_SETTING)
             .map(|path| function(path, c"weak_input_status")),
@@ -218,6 +225,23 @@ pub(super) fn has_plpgsql() -> bool {
 /// Closes the connections of `postgres_fdw`, whose remote sessions have state of their own. Returns whether there were any.
 pub(super) fn close_foreign_connections() -> bool {
     SUMMARY.get().fdw_disconnect.is_some_and(call)
+}
+
+/// A query is being canceled. Safe in a signal handler.
+pub fn note_interrupt() {
+    WAS_INTERRUPTED.store(true, Ordering::Relaxed);
+}
+
+/// PostGIS 3.3 remembers a cancel request until the executor starts again. The next session's planner could call it before that.
+pub(super) fn forget_interrupt() {
+    if WAS_INTERRUPTED.swap(false, Ordering::Relaxed) && SUMMARY.get().has_postgis {
+        // SAFETY: this is a transaction, whose snapshot is given back.
+        own_transaction::run(|| unsafe {
+            pg_sys::PushActiveSnapshot(pg_sys::GetTransactionSnapshot());
+            Spi::run("SELECT").expect("the statement is valid");
+            pg_sys::PopActiveSnapshot();
+        });
+    }
 }
 
 /// Whether the code of every loaded library is known. A backend without an attached client has no summary, and answers no.
