@@ -12,6 +12,7 @@ pub mod oracle;
 pub mod readers;
 pub mod regression;
 mod session;
+pub mod statement_kinds;
 mod stock;
 pub mod sysbench;
 pub mod writers;

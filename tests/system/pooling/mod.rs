@@ -7,3 +7,4 @@ mod logins;
 mod multiplexing;
 mod pinning;
 pub mod shared_backends;
+mod statement_kinds;

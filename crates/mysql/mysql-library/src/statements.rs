@@ -21,6 +21,8 @@ use crate::thd::{Commands, Session, prevent};
 const TABLE_IS_READ_ONLY: c_int = 165;
 
 static PREPARE: Commands = Commands::named(&[c"prepare_sql"]);
+/// The session keeps its resource group, and the format description of a binlog.
+static HIDDEN_SETTINGS: Commands = Commands::named(&[c"set_resource_group", c"binlog"]);
 static OPEN_HANDLER: Commands = Commands::named(&[c"ha_open"]);
 
 static EXECUTE: Stock<unsafe extern "C" fn(Session, bool) -> c_int> = Stock::new();
@@ -53,6 +55,8 @@ unsafe extern "C" fn execute(session: Session, is_first_level: bool) -> c_int {
             sessions::pin(PinReason::NamedStatement);
         } else if OPEN_HANDLER.has_statement_of(session) {
             sessions::pin(PinReason::Lock);
+        } else if HIDDEN_SETTINGS.has_statement_of(session) {
+            sessions::pin(PinReason::Setting);
         }
         let run = || {
             growth::around(growth::STATEMENTS.has_statement_of(session), || {

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use harness::{Cluster, SOON, hosts};
 use mariadb_tests::drivers::{CLIENTS, Driver, PYTHON, Shell, Told, keep_ledger};
-use mariadb_tests::{Address, Session, failover, readers, replace_writer, sql, up};
+use mariadb_tests::{Address, Session, failover, readers, replace_writer, sql, statement_kinds, up};
 
 use crate::error_of;
 
@@ -81,7 +81,7 @@ fn sessions_keep_their_state_or_are_told_what_they_have_lost() -> Result<()> {
         .output()?;
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
-    failover::check(&cluster)?;
+    statement_kinds::check(&cluster, || failover::check(&cluster))?;
 
     let mut idle = opener(address)(Driver::Python, true)?;
     let id = idle.sql("SELECT CONNECTION_ID()")?;

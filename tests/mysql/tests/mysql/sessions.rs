@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::{Cluster, SOON};
 use mariadb_tests::drivers::{Driver, Shell, Told, keep_ledger};
-use mariadb_tests::{Address, Connection, failover};
+use mariadb_tests::{Address, Connection, failover, statement_kinds};
 use mysql::prelude::Queryable;
 
 use crate::{connect, error_of, functions, replace_writer, sql, up};
@@ -59,7 +59,7 @@ fn sessions_keep_their_state_or_are_told_what_they_have_lost_and_call_functions(
     for order in [&["kill", "writer"][..], &["restart"]] {
         check_states(&cluster, order)?;
     }
-    failover::check(&cluster)?;
+    statement_kinds::check(&cluster, || failover::check(&cluster))?;
     functions::call(&cluster)?;
 
     let address = Address::of(cluster.url())?;
