@@ -47,6 +47,20 @@ pub fn check_read_only_on_writer(cluster: &Cluster, table: &str) -> Result<()> {
     other.rows(&format!("DELETE FROM {table} WHERE FALSE")).map(drop)
 }
 
+/// Requires that the readers show the effects of statements that are not in the binlog, in a new table of this database.
+pub fn check_unlogged_statements(cluster: &Cluster, database: &str) -> Result<()> {
+    let writer = Address::of(cluster.url())?;
+    writer.sql(&format!(
+        "CREATE TABLE {database}.parted (n INT PRIMARY KEY) PARTITION BY HASH (n) PARTITIONS 3"
+    ))?;
+    let partitions = "SELECT COUNT(*) FROM information_schema.partitions WHERE table_name = 'parted'";
+    wait_until_equal(cluster, partitions)?;
+    writer.sql(&format!(
+        "ALTER TABLE {database}.parted COALESCE PARTITION NO_WRITE_TO_BINLOG 1"
+    ))?;
+    wait_until_equal(cluster, partitions)
+}
+
 /// The reasons for which a reader was renewed, oldest first.
 pub fn renewals(cluster: &Cluster, name: &str) -> Result<Vec<String>> {
     let log = cluster.log(name)?;

@@ -57,6 +57,8 @@ impl Repeatability {
             _ if words.contains(&"?") => false,
             ["create", ..] => true,
             _ if has("current_user current_role") && !has("definer") => false,
+            // MySQL skips it without an error while `read_only` is on.
+            ["analyze", ..] if words.contains(&"histogram") => false,
             ["drop" | "truncate" | "revoke" | "flush" | "analyze", ..] => return Repeatability::Always,
             // Readers follow every table of the system databases, but have not followed one that moves there.
             _ if has("rename") && has("mysql sys") => false,
@@ -92,6 +94,22 @@ pub fn may_ignore_duplicates(statement: &str) -> bool {
     // The modifiers come before `INTO`, so the rows of a dump are not parsed.
     let head = Vec::from_iter(tokens(&text).take_while(|word| *word != "into"));
     head.contains(&"ignore") || (head.contains(&"load") && head.contains(&"local"))
+}
+
+/// Whether an `ALTER TABLE`, `ANALYZE` or `FLUSH` statement stays out of the binlog, although it changes what a reader shows.
+pub fn bypasses_binlog(statement: &str) -> bool {
+    let text = statement.to_ascii_lowercase();
+    let all = Vec::from_iter(tokens(&text));
+    let words = without_settings(&all);
+    words.windows(2).any(|pair| {
+        is_in("local no_write_to_binlog", pair[1])
+            && match pair[0] {
+                "partition" => true,
+                "analyze" => words.contains(&"histogram"),
+                "flush" => words.contains(&"privileges"),
+                _ => false,
+            }
+    })
 }
 
 fn is_in(list: &str, word: &str) -> bool {
@@ -247,6 +265,7 @@ mod tests {
                 "ALTER IGNORE TABLE t ADD UNIQUE (a)",
                 "RENAME TABLE t TO `mysql`.t",
                 "DROP USER CURRENT_USER",
+                "ANALYZE TABLE t UPDATE HISTOGRAM ON a",
                 "SET STATEMENT time_zone = @zone FOR ALTER TABLE t DROP a",
                 "CREATE TABLE t (a INT DEFAULT ?)",
             ],
@@ -279,6 +298,20 @@ mod tests {
             ("LOAD DATA INFILE '/usr/local/f' INTO TABLE t IGNORE 1 LINES", false),
         ] {
             assert_eq!(may_ignore_duplicates(statement), expected, "{statement}");
+        }
+    }
+
+    #[test]
+    fn only_a_change_that_readers_would_show_bypasses_the_binlog() {
+        for (statement, expected) in [
+            ("ALTER TABLE t COALESCE PARTITION NO_WRITE_TO_BINLOG 1", true),
+            ("ANALYZE LOCAL TABLE t DROP HISTOGRAM ON a", true),
+            ("FLUSH /*!40101 LOCAL */ PRIVILEGES", true),
+            ("FLUSH /*!40101 LOCAL */ TABLES", false),
+            ("ANALYZE LOCAL TABLE t", false),
+            ("ALTER TABLE t ADD local INT", false),
+        ] {
+            assert_eq!(bypasses_binlog(statement), expected, "{statement}");
         }
     }
 

@@ -212,6 +212,8 @@ fn no_account_makes_a_reader_differ() -> Result<()> {
         wait_until_following(&cluster)?;
         wait_until_equal(&cluster, "CHECKSUM TABLE shop.t, mysql.servers")?;
     }
+    readers::check_unlogged_statements(&cluster, "shop")?;
+    wait_until_following(&cluster)?;
     readers::instances(&cluster)?[0]
         .sql("SELECT id INTO @id FROM information_schema.processlist WHERE command = 'Slave_SQL'; KILL @id")?;
     wait_until_following(&cluster)

@@ -6,7 +6,9 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::{Cluster, SOON};
-use mariadb_tests::readers::{check_read_only_on_writer, endpoint, instances, renewals, wait_until_equal};
+use mariadb_tests::readers::{
+    check_read_only_on_writer, check_unlogged_statements, endpoint, instances, renewals, wait_until_equal,
+};
 use mariadb_tests::{Address, Connection};
 
 use crate::{error_of, replace_writer, sql, up};
@@ -33,6 +35,7 @@ const ON_WRITER: [&str; 3] = [
     "SET GLOBAL binlog_row_image = MINIMAL",
     "SET binlog_transaction_compression = ON",
 ];
+const HISTOGRAMS: &str = "SELECT COUNT(*) FROM information_schema.column_statistics";
 const ROWS: &str = "SELECT COUNT(*), SUM(n) FROM shop.t";
 
 #[test]
@@ -62,6 +65,14 @@ fn a_reader_follows_through_kills_and_a_backtrack_and_no_account_makes_it_differ
     let reasons = renewals(&cluster, "reader-1")?;
     ensure!(reasons.iter().all(|why| why.contains("lags")), "{reasons:?}");
     a_commit_waits_for_storage_once(&cluster)?;
+    // A read-only server skips this statement without an error.
+    sql(
+        url,
+        "CREATE TABLE shop.skewed AS SELECT 1 AS n; ANALYZE TABLE shop.skewed UPDATE HISTOGRAM ON n",
+    )?;
+    wait_until_equal(&cluster, HISTOGRAMS)?;
+    assert_eq!(sql(url, HISTOGRAMS)?, "1");
+    check_unlogged_statements(&cluster, "shop")?;
 
     kills_under_load_leave_the_same_rows(&cluster)?;
     cluster.borealis(&[

@@ -7,12 +7,14 @@ use std::sync::Mutex;
 
 use innodb_library::replication::writer::{NonAtomic, end_unrepeatable, renew_readers};
 use innodb_library::replication::{commit_pause, comparison};
+use innodb_messages::repeatability::bypasses_binlog;
 
 use super::definitions::{Changing, is_ddl, is_replicated_ddl};
 use super::variables::{self, Assignment};
 use super::{read_only, server, unrepeatable};
 use crate::instance::locked;
 use crate::patches::Stock;
+use crate::restrictions::session::statement_of;
 use crate::tables::{self, Handler, Kind};
 use crate::thd::{Commands, Session, THD, XA_STEPS};
 use crate::{audit, maintenance};
@@ -34,6 +36,8 @@ static NEVER_LOGGED: Commands = Commands::named(&[
     c"alter_server",
     c"drop_server",
 ]);
+/// These have the option `NO_WRITE_TO_BINLOG`.
+static OPTIONALLY_LOGGED: Commands = Commands::named(&[c"alter_table", c"flush"]);
 static COMMIT: Stock<unsafe extern "C" fn(Session, bool) -> c_int> = Stock::new();
 /// The system tables that are locked for writing, by the addresses of their handlers.
 static LOCKED: Mutex<BTreeMap<usize, NonAtomic>> = Mutex::new(BTreeMap::new());
@@ -60,8 +64,10 @@ unsafe extern "C" fn execute(session: Session, is_prepared: bool) -> c_int {
             is_ddl(session)
         };
         let _open = (is_ddl || XA_STEPS.has_statement_of(session)).then(|| (Changing::begin(), NonAtomic::begin()));
+        let is_unlogged = NEVER_LOGGED.has_statement_of(session)
+            || (OPTIONALLY_LOGGED.has_statement_of(session) && bypasses_binlog(&statement_of(session)));
         let executed = unrepeatable::watch(session, || read_only::execute(session, is_prepared));
-        if executed.has_unlogged_rows || (executed.error == 0 && NEVER_LOGGED.has_statement_of(session)) {
+        if executed.has_unlogged_rows || (executed.error == 0 && is_unlogged) {
             renew_readers("a statement has made a change without logging it");
         }
         if unrepeatable::reason().is_none() {

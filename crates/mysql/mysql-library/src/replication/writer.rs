@@ -14,7 +14,7 @@ use innodb_library::replication::definitions::Changing;
 use innodb_library::replication::writer::{NonAtomic, end_unrepeatable, is_unrepeatable, renew_readers};
 use innodb_library::replication::{commit_pause, comparison, settings};
 use innodb_library::server::{Scope, server};
-use innodb_messages::repeatability::Repeatability;
+use innodb_messages::repeatability::{Repeatability, bypasses_binlog};
 
 use crate::system_variables::{Assignment, built_in, value};
 use crate::thd::{Commands, Session, THD, Text, is_ddl};
@@ -42,6 +42,8 @@ static NEVER_LOGGED: Commands = Commands::named(&[
     c"drop_resource_group",
     c"import",
 ]);
+/// These have the option `NO_WRITE_TO_BINLOG`. A change of partitions is logged in spite of it.
+static OPTIONALLY_LOGGED: Commands = Commands::named(&[c"analyze", c"flush"]);
 static XA_STEPS: Commands = Commands::named(&[c"xa_prepare", c"xa_commit", c"xa_rollback"]);
 static SAVEPOINT: Commands = Commands::named(&[c"savepoint"]);
 /// The statements within these are no part of a trigger or a function.
@@ -81,7 +83,9 @@ pub(crate) unsafe fn execute(session: Session, is_outermost: bool, run: impl FnO
     unsafe {
         let (is_xa_step, is_never_logged) = (
             XA_STEPS.has_statement_of(session),
-            NEVER_LOGGED.has_statement_of(session),
+            NEVER_LOGGED.has_statement_of(session)
+                || (OPTIONALLY_LOGGED.has_statement_of(session)
+                    && bypasses_binlog(&String::from_utf8_lossy((THD.statement)(session).bytes()))),
         );
         let _open = (is_xa_step || is_ddl(session)).then(|| (Changing::begin(), NonAtomic::begin()));
         let may_skip = MAY_SKIP_BINLOG.load(Ordering::Relaxed);
