@@ -37,7 +37,7 @@ const MOVING: [(&str, &str, &str); 5] = [
     ("set_role", "SET ROLE kinds", "CURRENT_ROLE()"),
 ];
 /// A kind, a statement of it, and the reason for its pin.
-const PINNING: [(&str, &str, &str); 15] = [
+const PINNING: [(&str, &str, &str); 16] = [
     ("backup", "BACKUP STAGE START", "lock"),
     ("backup_lock", "BACKUP LOCK t", "lock"),
     ("binlog", "BINLOG ''", "setting"),
@@ -46,6 +46,7 @@ const PINNING: [(&str, &str, &str); 15] = [
     ("do", "DO GET_LOCK('kinds', 60)", "lock"),
     ("flush", "FLUSH TABLES WITH READ LOCK", "lock"),
     ("flush", "FLUSH TABLES t WITH READ LOCK", "lock"),
+    ("flush", "FLUSH TABLES t FOR EXPORT", "lock"),
     ("get_diagnostics", "GET DIAGNOSTICS @n = NUMBER", "user_variable"),
     ("ha_open", "HANDLER t OPEN", "lock"),
     ("lock_instance", "LOCK INSTANCE FOR BACKUP", "lock"),
