@@ -179,6 +179,7 @@ fn a_switchover_to_a_region_that_is_cut_off_cancels_itself() -> Result<()> {
 }
 
 #[test]
+#[ignore = "repeats the switchover on another engine"]
 fn mariadb_switches_over_and_fails_over() -> Result<()> {
     hosts::isolated(|network| {
         let (_regions, [us, eu]) = Regions::start(network, &["--engine", "mariadb"], &[])?;

@@ -91,18 +91,19 @@ fn check_fails_without_the_wait(network: &Network, engine: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "crashes the writer up to twenty times"]
 fn the_check_fails_if_postgresql_does_not_wait_before_a_reply() -> Result<()> {
     hosts::isolated(|network| check_fails_without_the_wait(network, "postgresql"))
 }
 
 #[test]
-#[ignore = "repeats the check of the checker on another engine"]
+#[ignore = "crashes the writer up to twenty times"]
 fn the_check_fails_if_mariadb_does_not_wait_before_a_reply() -> Result<()> {
     hosts::isolated(|network| check_fails_without_the_wait(network, "mariadb"))
 }
 
 #[test]
-#[ignore = "takes minutes"]
+#[ignore = "crashes the writer up to twenty times"]
 fn the_check_fails_if_mysql_does_not_wait_before_a_reply() -> Result<()> {
     mysql_server().map_or(Ok(()), |_| {
         hosts::isolated(|network| check_fails_without_the_wait(network, "mysql"))

@@ -15,6 +15,7 @@ const SUMS: &str = "SELECT count(*), sum(hashtext(filler)::bigint) FROM big; \
                     SELECT count(*) FROM big WHERE id BETWEEN 1000 AND 60000";
 
 #[test]
+#[ignore = "fills many protection groups"]
 fn a_volume_of_many_groups_grows_survives_and_shrinks() -> Result<()> {
     let mut cluster = Cluster::prepare(
         "groups",

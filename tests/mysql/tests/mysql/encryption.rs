@@ -6,6 +6,7 @@ use harness::marker;
 use crate::{checked, sql, up};
 
 #[test]
+#[ignore = "repeats a scenario of PostgreSQL"]
 fn encryption_and_rotation_survive_kills_and_leave_no_row_in_any_file() -> Result<()> {
     let Some(mut cluster) = up("y-keys", &[])? else {
         return Ok(());

@@ -13,6 +13,7 @@ const COPY: &str = r#"mkdir -p /run/disk/own/bin; cd /run/disk/own; ln -s "${ser
     LC_ALL=C sed 's/conda-forge\x00/their-build\x00/g; s/(conda-forge)/(their-build)/g' "$server" >bin/mysqld; chmod 755 bin/mysqld"#;
 
 #[test]
+#[ignore = "repeats a scenario of MariaDB"]
 fn an_own_build_is_remembered_and_tested_once() -> Result<()> {
     let Some(server) = server() else { return Ok(()) };
     // The scratch cluster takes any free ports, also those that other tests have reserved.

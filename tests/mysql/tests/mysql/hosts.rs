@@ -11,6 +11,7 @@ fn sql(host: &Host, statements: &str) -> Result<String> {
 }
 
 #[test]
+#[ignore = "repeats the loss of a host on another engine"]
 fn another_host_continues_with_all_commits_and_counters() -> Result<()> {
     let Some(server) = server() else { return Ok(()) };
     hosts::isolated(|network| {

@@ -17,6 +17,7 @@ fn endpoint(output: &str) -> Result<&str> {
 }
 
 #[test]
+#[ignore = "repeats a scenario of MariaDB"]
 fn a_dropped_database_is_back_by_clone_backtrack_and_restore() -> Result<()> {
     let Some(cluster) = up("y-time", &[])? else {
         return Ok(());

@@ -70,6 +70,7 @@ fn durable_lsn(cluster: &Cluster) -> Result<String> {
 }
 
 #[test]
+#[ignore = "repeats a scenario of MariaDB"]
 fn a_cluster_takes_over_from_a_stock_server_which_follows_it_until_a_backtrack() -> Result<()> {
     let (Some(server), Some(cluster)) = (server(), up("y-replication", &GTIDS)?) else {
         return Ok(());
