@@ -99,7 +99,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     // No crate of an engine.
     (
         "compute",
-        &[
+        &["encryption", "file-cipher", 
             "local-requests",
             "host-link",
             "global-state",
@@ -120,7 +120,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "compute-postgresql",
-        &[
+        &["encryption", "file-cipher", "pg-local-files", 
             "local-requests",
             "server-user",
             "pg-session",
@@ -148,7 +148,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "compute-innodb",
-        &[
+        &["file-cipher", 
             "local-requests",
             "server-user",
             "encryption",
@@ -202,6 +202,8 @@ pub const ARROWS: &[(&str, &[&str])] = &[
             "telemetry",
         ],
     ),
+    ("file-cipher", &[]),
+    ("pg-local-files", &["file-cipher"]),
     ("session-codec", &[]),
     ("pg-session", &["session-codec"]),
     ("innodb-session", &["session-codec"]),
@@ -227,7 +229,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "pg-extension",
-        &[
+        &["file-cipher", "pg-local-files", 
             "pg-guard",
             "pg-version",
             "server-user",
@@ -256,7 +258,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     // These three live in programs under the GPL 2, so they link only crates that may be taken under the MIT licence.
     (
         "innodb-library",
-        &[
+        &["file-cipher", 
             "server-user",
             "login-messages",
             "file-passing",

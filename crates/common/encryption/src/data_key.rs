@@ -35,10 +35,7 @@ impl DataKey {
     pub fn from_secret(secret: &[u8; KEY_BYTES]) -> DataKey {
         // A uniformly random key needs no extraction step (RFC 5869, section 3.3).
         let derivation = Prk::new_less_safe(HKDF_SHA256, secret);
-        let mut fingerprint = [0; KEY_BYTES];
-        let expanded = derivation.expand(&[b"borealis key id"], HKDF_SHA256);
-        let filled = expanded.and_then(|expanded| expanded.fill(&mut fingerprint));
-        filled.expect("a key is as long as one hash");
+        let fingerprint = expand(&derivation, "key id");
         DataKey(Arc::new(Material {
             id: KeyId::from_bytes(*fingerprint.first_chunk().expect("an ID is shorter than a key")),
             secret: Zeroizing::new(*secret),
@@ -54,6 +51,11 @@ impl DataKey {
     /// The key itself, to be wrapped or passed to another daemon. It must never reach a file or a log.
     pub fn secret(&self) -> &[u8; KEY_BYTES] {
         &self.0.secret
+    }
+
+    /// A key for another use, from which this one cannot be found. The label names that use.
+    pub fn derive(&self, label: &str) -> [u8; KEY_BYTES] {
+        expand(&self.0.derivation, label)
     }
 
     /// Returns the ciphertext. The context says where it belongs: it is authenticated but not stored.
@@ -90,6 +92,13 @@ impl DataKey {
         let key = LessSafeKey::new(key.expect("a key is as long as one hash").into());
         (key, Nonce::assume_unique_for_key([0; NONCE_LEN]))
     }
+}
+
+fn expand(derivation: &Prk, label: &str) -> [u8; KEY_BYTES] {
+    let (info, mut derived) = ([b"borealis ", label.as_bytes()], [0; KEY_BYTES]);
+    let filled = derivation.expand(&info, HKDF_SHA256).and_then(|expanded| expanded.fill(&mut derived));
+    filled.expect("a key is as long as one hash");
+    derived
 }
 
 impl PartialEq for DataKey {

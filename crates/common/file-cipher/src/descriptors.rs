@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use rustix::fs::OFlags;
 use rustix::io::{Errno, Result};
 
+use crate::key::ID_BITS;
+
 /// The kernel's default limit for one process.
 const DESCRIPTORS_MAX: usize = 1 << 20;
 const IS_ENCRYPTED: u64 = 1 << 63;
@@ -14,7 +16,7 @@ const APPENDS: u64 = 1 << 62;
 /// An encrypted file that the server has opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct OpenFile {
-    /// See [`crate::EncryptedFile::id`]. Its two highest bits are not kept.
+    /// See [`crate::EncryptedFile::id`].
     pub id: u64,
     /// The server has asked for `O_APPEND`.
     pub appends: bool,
@@ -44,14 +46,14 @@ impl Descriptors {
     pub fn get(&self, descriptor: c_int) -> Option<OpenFile> {
         let word = self.slot(descriptor)?.load(Ordering::Acquire);
         (word != 0).then_some(OpenFile {
-            id: word & !(IS_ENCRYPTED | APPENDS),
+            id: word & ID_BITS,
             appends: word & APPENDS != 0,
         })
     }
 
     /// Notes an encrypted file.
     pub fn insert(&self, descriptor: c_int, file: OpenFile) -> Result<()> {
-        let word = IS_ENCRYPTED | if file.appends { APPENDS } else { 0 } | file.id & !APPENDS;
+        let word = IS_ENCRYPTED | if file.appends { APPENDS } else { 0 } | file.id & ID_BITS;
         self.slot(descriptor).ok_or(Errno::MFILE)?.store(word, Ordering::Release);
         Ok(())
     }

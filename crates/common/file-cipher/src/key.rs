@@ -15,6 +15,8 @@ pub(crate) const BLOCK_BYTES: usize = 16;
 const BATCH_BLOCKS: usize = 64;
 /// Keeps the counters of the key stream apart from the tweaks, which must stay secret.
 const STREAM: u64 = 1 << 63;
+/// The bits of a file's ID that count.
+pub(crate) const ID_BITS: u64 = u64::MAX >> 2;
 
 /// It is cheap to clone, and `Debug` shows nothing of it.
 #[derive(Clone)]
@@ -102,7 +104,7 @@ impl FileKey {
     /// Encrypts consecutive numbers of a file.
     fn fill(&self, file: u64, first: u64, blocks: &mut [Block]) {
         for (block, index) in blocks.iter_mut().zip(0..BATCH_BLOCKS as u64) {
-            *block = (u128::from(file) << 64 | u128::from(first.wrapping_add(index))).to_le_bytes().into();
+            *block = (u128::from(file & ID_BITS) << 64 | u128::from(first.wrapping_add(index))).to_le_bytes().into();
         }
         self.0.tweak.encrypt_blocks(blocks);
     }

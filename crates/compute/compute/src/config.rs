@@ -166,6 +166,8 @@ pub struct Instance {
     pub expects_other_volumes: bool,
     /// It holds the volume of a stopped cluster, and starts no server.
     pub is_keeper: bool,
+    /// Its servers' local files are encrypted.
+    pub encrypts_local_files: bool,
     /// When its cluster pauses.
     pub pause_policy: PausePolicy,
     /// Its directory, unless it runs without one.

@@ -67,6 +67,7 @@ mod keeping;
 mod latency;
 pub mod lease;
 mod loading;
+pub mod local_encryption;
 pub mod log;
 mod log_links;
 mod maintenance;
@@ -157,6 +158,7 @@ pub async fn run(
     let status = Rc::new(RefCell::new(InstanceStatus {
         name: instance.name.clone(),
         process_pid: std::process::id(),
+        encrypts_local_files: instance.encrypts_local_files,
         server_user: server_user::isolation().map(|isolation| match isolation {
             Isolation::On { user, .. } => Ok(user.id()),
             Isolation::Off(reason) => Err(reason.clone()),

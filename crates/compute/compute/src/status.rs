@@ -102,6 +102,9 @@ pub struct InstanceStatus {
     /// The user ID of the server, or why it runs as the daemons' user. Earlier releases report neither.
     #[serde(default)]
     pub server_user: Option<Result<u32, String>>,
+    /// The cluster was encrypted when this process started, so its servers' local files are.
+    #[serde(default)]
+    pub encrypts_local_files: bool,
     /// Where the server listens.
     pub address: String,
     /// The volume's durable LSN.

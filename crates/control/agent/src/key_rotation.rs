@@ -32,9 +32,13 @@ pub(super) async fn run(first: Shared) {
         }
         for agent in all(&first) {
             let layout = agent.borrow().layout.clone();
+            let advance = move || {
+                operations::advance_encryption(&layout)?;
+                operations::restart_unencrypted_instance(&layout)
+            };
             if first.borrow().is_coordinator()
                 && agent.borrow().has_pending_encryption()
-                && let Err(error) = blocking::run(move || operations::advance_encryption(&layout)).await
+                && let Err(error) = blocking::run(advance).await
             {
                 // `borealis encryption` shows what is missing.
                 tracing::debug!(cluster = agent.borrow().layout.name(), "keys.advance: {error:#}");

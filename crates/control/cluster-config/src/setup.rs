@@ -4,6 +4,7 @@ pub mod additional;
 pub mod arrival;
 pub mod certificates;
 pub mod configuration;
+mod data_keys;
 pub mod disks;
 pub mod endpoints;
 pub mod joining;

@@ -161,7 +161,7 @@ pub enum EncryptionState {
 /// The progress of one place that stores a cluster's data.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EncryptionPart {
-    /// The name of a storage node, `backup` or `metadata store`.
+    /// The name of a storage node or an instance, `backup` or `metadata store`.
     pub name: String,
     /// The bytes that it stores for the cluster.
     pub total_bytes: u64,

@@ -1,6 +1,7 @@
 //! Turns encryption on and rotates keys. An operation only commits a key; the daemons then re-encrypt by themselves.
 
 pub(crate) mod description;
+pub(crate) mod local_files;
 mod master_keys;
 pub(crate) mod progress;
 
@@ -39,7 +40,7 @@ impl Change for EnableEncryption {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         let (layout, source) = prepare_encryption(context, self)?;
         context.warn_all(keys::check(&layout, &source)?);
-        let consequence = "Encryption cannot be turned off. Without the master key, the data and its backups are lost.";
+        let consequence = "The instances are restarted. Encryption cannot be turned off, and without the master key, the data and its backups are lost.";
         Ok(Plan::new(format!("encrypt {} under {}", layout.name(), source.master)).with_consequence(consequence))
     }
 

@@ -42,6 +42,7 @@ use serde_json::Value;
 pub use clusters::jobs;
 pub use clusters::surplus::keep_surplus;
 use context::Context;
+pub use encryption::local_files::restart_next as restart_unencrypted_instance;
 pub use encryption::progress::advance as advance_encryption;
 pub use hosts::upgrade::local as upgrade;
 pub use requests::expire_records;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use compute::capacity::{CapacityFile, RangeMax};
 use compute::config::Readers;
+use compute::local_encryption::LocalEncryption;
 
 use crate::options::InstanceSource;
 
@@ -47,6 +48,8 @@ pub struct Config<S> {
     pub autoscales: Arc<dyn Fn() -> io::Result<bool> + Send + Sync>,
     /// Called before the server is replaced because of the comparison.
     pub report_difference: ReportDifference,
+    /// Whether the server's local files are encrypted.
+    pub local_encryption: LocalEncryption,
     /// Where the server listens: a loopback address,
     pub listen_address: String,
     /// and a port.

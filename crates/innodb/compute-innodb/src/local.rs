@@ -1,34 +1,37 @@
 //! The data directory on the local disk. A writer epoch begins with its folders; a file appears when the server first asks for its
 //! name, and gets its bytes when the server opens it. So a start makes no file for a table that nobody uses.
 //!
-//! Invariant: a tablespace's file has its length and no bytes.
+//! Invariants:
+//! - A tablespace's file has its length and no bytes.
+//! - In an encrypted cluster, the other files are encrypted with a key that only this process and the server have.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, Read};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use compute::discarded::Discarded;
 use compute::files;
 use compute::pages::PageSource;
-use innodb_messages::{Answer, DATA, Need, PAGES_MAX};
+use file_cipher::{EncryptedFile, FileKey};
+use innodb_messages::{Answer, DATA, Need, PAGES_MAX, Setup};
 use innodb_page::PAGE_BYTES;
 use innodb_volume::FileId;
 use rustix::io::Errno;
 use server_user::impersonate;
 use tokio::sync::OnceCell;
 
+pub use innodb_messages::TEMPORARY;
+
 use crate::directory::Directory;
 use crate::pages;
 
-/// In an instance's folder: the server's temporary files,
-pub const TEMPORARY: &str = "temporary";
-/// and the sockets.
+/// The sockets, in an instance's folder.
 const SOCKETS: &str = "sockets";
 /// All that a writer epoch makes there.
 const FOLDERS: [&str; 3] = [DATA, TEMPORARY, SOCKETS];
@@ -70,6 +73,7 @@ struct Lack {
 /// The data directory of one server.
 pub struct Local {
     data: PathBuf,
+    key: Option<FileKey>,
     directory: Rc<RefCell<Directory>>,
     /// Of the files that the writer epoch began with. Nothing changes one before it is whole.
     lacking: RefCell<BTreeMap<FileId, Lack>>,
@@ -77,7 +81,7 @@ pub struct Local {
 
 impl Local {
     /// Puts what an earlier writer epoch has left in the instance's `folder` out of the way, and makes what the server starts on.
-    pub fn begin(folder: &Path, directory: Rc<RefCell<Directory>>) -> io::Result<Local> {
+    pub fn begin(folder: &Path, directory: Rc<RefCell<Directory>>, key: Option<FileKey>) -> io::Result<Local> {
         files::make(folder)?;
         let mut discarded = Discarded::of(folder)?;
         for path in FOLDERS.map(|name| folder.join(name)) {
@@ -98,9 +102,15 @@ impl Local {
         }
         Ok(Local {
             data,
+            key,
             directory,
             lacking: RefCell::new(lacking),
         })
+    }
+
+    /// The variable that gives the server the key of its files, if there is one.
+    pub fn key_variable(&self) -> Option<(&'static str, String)> {
+        Some((Setup::KEY_VARIABLE, self.key.as_ref()?.encode()))
     }
 
     /// Lays a path out as far as it is needed, and answers what it is.
@@ -142,7 +152,7 @@ impl Local {
     }
 
     /// Lays a plain file out, and opens it for reading.
-    pub async fn open(&self, file: FileId, source: &PageSource) -> io::Result<File> {
+    pub async fn open(&self, file: FileId, source: &PageSource) -> io::Result<Box<dyn Read>> {
         let path = self
             .directory
             .borrow()
@@ -152,7 +162,12 @@ impl Local {
             .path
             .clone();
         self.prepare(&path, Need::Bytes, source).await?;
-        impersonate(|| File::open(self.data.join(OsStr::from_bytes(&path))))
+        let file = impersonate(|| File::open(self.data.join(OsStr::from_bytes(&path))))?;
+        let id = file.metadata()?.ino();
+        Ok(match self.key.clone() {
+            Some(key) => Box::new(EncryptedFile { file, key, id }),
+            None => Box::new(file),
+        })
     }
 
     /// Where a file is, and its length; `None` if it was removed.
@@ -177,15 +192,21 @@ impl Local {
     async fn fill(&self, file: FileId, source: &PageSource) -> io::Result<()> {
         let (path, length) = self.place(file).ok_or(ErrorKind::NotFound)?;
         let (local, page_bytes) = (
-            impersonate(|| File::options().write(true).open(path))?,
+            impersonate(|| File::options().read(true).write(true).open(path))?,
             PAGE_BYTES as u64,
         );
+        let id = local.metadata()?.ino();
+        let encrypted = self.key.clone().map(|key| EncryptedFile { file: &local, key, id });
         let mut offset = self.lacking.borrow()[&file].filled_bytes;
         while offset < length {
             let count = (length - offset).div_ceil(page_bytes).min(PAGES_MAX.into()) as u32;
             let first = file.fork().page((offset / page_bytes) as u32);
             for page in pages::read(source, first, count).await.map_err(io::Error::other)? {
-                local.write_all_at(&page[..(length - offset).min(page_bytes) as usize], offset)?;
+                let bytes = &page[..(length - offset).min(page_bytes) as usize];
+                match &encrypted {
+                    Some(encrypted) => encrypted.pwrite_all(bytes, offset)?,
+                    None => local.write_all_at(bytes, offset)?,
+                }
                 offset += page_bytes;
             }
             self.lacking.borrow_mut().entry(file).or_default().filled_bytes = offset;

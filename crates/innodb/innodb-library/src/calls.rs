@@ -45,6 +45,9 @@ next! {
     fn fdopen(handle: c_int, mode: *const c_char) -> *mut FILE;
     fn pread64(handle: c_int, into: *mut c_void, count: usize, offset: i64) -> isize;
     fn pwrite64(handle: c_int, bytes: *const c_void, count: usize, offset: i64) -> isize;
+    fn read(handle: c_int, into: *mut c_void, count: usize) -> isize;
+    fn dup(handle: c_int) -> c_int;
+    fn mkostemp64(template: *mut c_char, flags: c_int) -> c_int;
     fn write(handle: c_int, bytes: *const c_void, count: usize) -> isize;
     fn fcntl64(handle: c_int, command: c_int, argument: usize) -> c_int;
     fn fsync(handle: c_int) -> c_int;

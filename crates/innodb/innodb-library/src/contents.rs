@@ -9,6 +9,7 @@ use innodb_messages::Change;
 use rustix::io::{Errno, Result};
 
 use crate::calls::{self, checked, told};
+use crate::encrypted_files;
 use crate::handles::Handle;
 use crate::instance::{Instance, instance};
 
@@ -36,6 +37,7 @@ pub fn unsigned(offset: i64) -> Result<u64> {
 /// # Safety
 /// As for the function of the C library.
 pub unsafe fn close(handle: c_int) -> c_int {
+    encrypted_files::forget(handle);
     // SAFETY: the one is the caller's, and the other one was kept for it alone.
     unsafe {
         if let Some(Handle::Client(line, _)) = Handle::forget(handle) {
@@ -50,6 +52,10 @@ pub unsafe fn close(handle: c_int) -> c_int {
 unsafe extern "C" fn fcntl64(handle: c_int, command: c_int, argument: usize) -> c_int {
     match (Handle::of(handle), command) {
         (Some(Handle::Log | Handle::Tablespace(_) | Handle::NewTablespace), libc::F_SETLK) => 0,
+        // SAFETY: the arguments are the caller's, without the flags that an encrypted file cannot have.
+        (_, libc::F_SETFL) if encrypted_files::is_encrypted(handle) => unsafe {
+            calls::fcntl64(handle, command, file_cipher::open_flags(argument as c_int) as usize)
+        },
         // SAFETY: the arguments are the caller's.
         _ => unsafe { calls::fcntl64(handle, command, argument) },
     }
@@ -60,6 +66,9 @@ unsafe extern "C" fn fcntl64(handle: c_int, command: c_int, argument: usize) -> 
 unsafe extern "C" fn fdopen(handle: c_int, mode: *const c_char) -> *mut libc::FILE {
     if Handle::of(handle).is_some_and(|kind| kind != Handle::Read) {
         return told(Err(Errno::PERM), std::ptr::null_mut());
+    }
+    if let Err(errno) = encrypted_files::move_into_memory(handle) {
+        return told(Err(errno), std::ptr::null_mut());
     }
     Handle::forget(handle);
     // SAFETY: the arguments are the caller's.
@@ -76,10 +85,11 @@ unsafe extern "C" fn mmap64(
     handle: c_int,
     offset: i64,
 ) -> *mut c_void {
-    match Handle::of(handle).filter(|_| flags & libc::MAP_ANONYMOUS == 0) {
+    let has_its_bytes = matches!(Handle::of(handle), None | Some(Handle::Read)) && !encrypted_files::is_encrypted(handle);
+    match has_its_bytes || flags & libc::MAP_ANONYMOUS != 0 {
         // SAFETY: the arguments are the caller's.
-        None | Some(Handle::Read) => unsafe { calls::mmap64(at, length, rights, flags, handle, offset) },
-        Some(_) => told(Err(Errno::NODEV), libc::MAP_FAILED),
+        true => unsafe { calls::mmap64(at, length, rights, flags, handle, offset) },
+        false => told(Err(Errno::NODEV), libc::MAP_FAILED),
     }
 }
 
@@ -128,6 +138,9 @@ pub fn resize(instance: &Instance, handle: c_int, wanted: impl FnOnce(i64) -> i6
 /// The same for a file that is not in the volume. Returns its length.
 pub fn resize_locally(handle: c_int, wanted: impl FnOnce(i64) -> i64) -> Result<u64> {
     let length = wanted(rustix::fs::fstat(borrowed(handle))?.st_size);
+    if let Some(resized) = encrypted_files::set_length(handle, length) {
+        return resized.and_then(|()| unsigned(length));
+    }
     // By its name: a tablespace's descriptor is for reading only.
     let path = format!("/proc/self/fd/{handle}\0");
     // SAFETY: the path ends with a zero.

@@ -10,6 +10,7 @@
 //! | [`commits`] | when a commit becomes visible, and what has to wait until it is durable |
 //! | [`names`], [`paths`] | calls that take a path, and whether that lies in the data directory |
 //! | [`contents`], [`handles`] | calls that take an open file, and which file that is |
+//! | [`encrypted_files`] | the local files of an encrypted cluster |
 //! | [`pages`] | InnoDB's pages come from the volume |
 //! | [`growth`] | tables do not grow while the volume is full |
 //! | [`endpoint`], [`clients`], [`logins`], [`iam`] | the endpoint's clients, whom the server accepts as its own |
@@ -37,6 +38,7 @@ pub mod clients;
 pub mod commits;
 pub mod contents;
 pub mod durability;
+pub mod encrypted_files;
 pub mod endpoint;
 pub mod functions;
 pub mod growth;

@@ -9,13 +9,14 @@ use std::ptr::null_mut;
 use std::sync::Mutex;
 
 use innodb_messages::{Answer, Change, Need};
-use libc::{AT_FDCWD, DIR, O_ACCMODE, O_CREAT, O_RDONLY, O_TRUNC, mode_t};
+use libc::{AT_FDCWD, DIR, FILE, O_ACCMODE, O_CLOEXEC, O_CREAT, O_PATH, O_RDONLY, O_TMPFILE, O_TRUNC, mode_t};
 use rustix::io::{Errno, Result};
 
 use crate::calls::{self, checked, complain, told};
+use crate::encrypted_files;
 use crate::handles::Handle;
 use crate::instance::{Instance, locked};
-use crate::paths::within;
+use crate::paths::{absolute, within};
 
 /// The folders whose files all have their names on the local disk. A start of MySQL looks at each file a dozen times.
 static LISTED: Mutex<BTreeSet<Vec<u8>>> = Mutex::new(BTreeSet::new());
@@ -64,6 +65,7 @@ pub fn open_as(kind: Handle, flags: c_int, call: impl Fn(c_int) -> Result<c_int>
         _ => flags,
     })?;
     kind.note(handle).map(|()| handle).inspect_err(|_| {
+        encrypted_files::forget(handle);
         // SAFETY: nobody else has it yet.
         unsafe { calls::close(handle) };
     })
@@ -90,6 +92,10 @@ pub fn open(
         _ if writes => Handle::Written,
         _ => Handle::Read,
     };
+    let call = |flags| match prepared {
+        Answer::Plain | Answer::Absent => encrypted_files::open(flags, &call),
+        _ => call(flags),
+    };
     if !writes {
         return open_as(kind, flags, call);
     }
@@ -104,6 +110,44 @@ pub fn open(
         order.tell(Change::Resized { handle, length: 0 });
     }
     Ok(opened)
+}
+
+/// Opens a path outside the data directory with `call`.
+///
+/// # Safety
+/// As for [`within`].
+pub unsafe fn open_outside(
+    folder: c_int,
+    path: *const c_char,
+    flags: c_int,
+    call: impl FnOnce(c_int) -> Result<c_int>,
+) -> Result<c_int> {
+    let is_temporary = || {
+        // SAFETY: the caller guarantees it.
+        let path = unsafe { absolute(folder, path) };
+        flags & O_TMPFILE == O_TMPFILE || path.is_some_and(|path| encrypted_files::is_temporary(&path))
+    };
+    match encrypted_files::is_enabled() && flags & O_PATH == 0 && is_temporary() {
+        true => encrypted_files::open(flags, call),
+        false => call(flags),
+    }
+}
+
+/// Opens a plain file of the data directory as a stream for reading, after the instance has prepared it.
+///
+/// # Safety
+/// As for `fopen`.
+pub unsafe fn open_plain_stream(path: *const c_char, mode: *const c_char) -> Result<*mut FILE> {
+    // SAFETY: the arguments are the caller's, and the stream takes the new descriptor over.
+    unsafe {
+        let call = |flags| checked(calls::openat64(AT_FDCWD, path, flags, 0));
+        let handle = encrypted_files::open(O_RDONLY | O_CLOEXEC, call)?;
+        let stream = libc::fdopen(handle, mode);
+        if stream.is_null() {
+            libc::close(handle);
+        }
+        Ok(stream)
+    }
 }
 
 /// Makes a call that changes a name, and tells of it.

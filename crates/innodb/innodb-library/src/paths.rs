@@ -11,7 +11,18 @@ use crate::instance::{Instance, instance, plain};
 /// # Safety
 /// `path` is null, or a string that ends with a zero.
 pub unsafe fn within(folder: c_int, path: *const c_char) -> Option<(&'static Instance, Vec<u8>)> {
-    let instance = instance().filter(|_| !path.is_null())?;
+    // SAFETY: the caller guarantees it.
+    let (instance, whole) = (instance()?, unsafe { absolute(folder, path) }?);
+    let within = instance.data.iter().find_map(|data| whole.strip_prefix(data).ok())?;
+    Some((instance, within.as_os_str().to_owned().into_vec()))
+}
+
+/// The absolute form of such a path.
+///
+/// # Safety
+/// As for [`within`].
+pub unsafe fn absolute(folder: c_int, path: *const c_char) -> Option<PathBuf> {
+    let path = Some(path).filter(|path| !path.is_null())?;
     // SAFETY: it is not null, and the caller says the rest.
     let path = Path::new(OsStr::from_bytes(unsafe { CStr::from_ptr(path) }.to_bytes()));
     let base = match folder {
@@ -25,7 +36,5 @@ pub unsafe fn within(folder: c_int, path: *const c_char) -> Option<(&'static Ins
         )
         .into(),
     };
-    let whole = plain(base, path);
-    let within = instance.data.iter().find_map(|data| whole.strip_prefix(data).ok())?;
-    Some((instance, within.as_os_str().to_owned().into_vec()))
+    Some(plain(base, path))
 }

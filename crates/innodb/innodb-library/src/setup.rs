@@ -4,12 +4,19 @@ use std::sync::OnceLock;
 
 use innodb_messages::{Role, Setup};
 
-use crate::instance;
+use crate::{calls, encrypted_files, instance};
 
 static SETUP: OnceLock<Setup> = OnceLock::new();
 
 /// Connects to the instance.
-pub fn begin(setup: Setup) {
+///
+/// # Safety
+/// The process must have only one thread.
+pub unsafe fn begin(setup: Setup) {
+    // SAFETY: the caller guarantees it.
+    if let Err(error) = unsafe { encrypted_files::install(&setup.folder) } {
+        calls::end(format_args!("the local files cannot be encrypted: {error}"));
+    }
     instance::connect(SETUP.get_or_init(|| setup).folder.clone());
 }
 

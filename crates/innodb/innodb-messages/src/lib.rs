@@ -65,6 +65,8 @@ pub mod socket {
 
 /// The server's data directory, in an instance's folder.
 pub const DATA: &str = "data";
+/// The server's temporary files, in that folder.
+pub const TEMPORARY: &str = "temporary";
 
 /// Something that has happened to the data directory. A `handle` is a file descriptor of the server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

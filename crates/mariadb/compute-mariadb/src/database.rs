@@ -111,7 +111,7 @@ impl MariaDb {
             kill_left_in(&folder.join(DATA), "an earlier MariaDB")
                 .map_err(|error| broken("end an earlier MariaDB", &error))?;
         }
-        let local = impersonate(|| Local::begin(&folder, directory.clone()));
+        let local = impersonate(|| Local::begin(&folder, directory.clone(), self.config.local_encryption.disposable_key()));
         let local = local.and_then(|local| Ok((local, FreshLog::create(&folder, directory.clone(), log)?)));
         local.map_err(|error| broken("write the data directory", &error))
     }
@@ -334,6 +334,7 @@ impl Database for MariaDb {
             restored.binlog.as_ref().map(|binlog| binlog.name.clone()),
             is_repair || is_upgrade,
         );
+        let key = restored.local.0.key_variable();
         let library = self
             .serve_library(flushes, restored.local, source, comparison.clone(), None)
             .map_err(failed)?;
@@ -345,7 +346,7 @@ impl Database for MariaDb {
         let mut command = self
             .command(restored.log, &restored.settings, &restored.reset, role, restored.volume)
             .map_err(failed)?;
-        command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments));
+        command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments)).envs(key);
         let upgrade = is_upgrade.then(|| UpgradeRun::prepare(&mut command, self.config.server.major, &folder));
         let upgrade = upgrade.transpose().map_err(failed)?;
         let process = ServerProcess::start(command, &folder, server_log::forward).map_err(failed)?;
@@ -387,6 +388,7 @@ impl Database for MariaDb {
         let pages =
             Arc::new(ChangedPages::within(&self.config.folder().join(TEMPORARY), &directory.borrow()).map_err(failed)?);
         let flushes = MariadbFlushes::without_contents(directory, log.first_lsn());
+        let key = local.0.key_variable();
         let library = self
             .serve_library(flushes, local, start.source.clone(), None, Some(pages.clone()))
             .map_err(failed)?;
@@ -401,6 +403,7 @@ impl Database for MariaDb {
             .map_err(failed)?;
         command
             .args(binlog.arguments)
+            .envs(key)
             .args(replica::arguments(&self.config.folder()));
         let prepared = Prepared {
             began,

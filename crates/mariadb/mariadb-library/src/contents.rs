@@ -5,6 +5,7 @@
 use std::ffi::{c_int, c_void};
 
 use innodb_library::contents::{self, borrowed, known, resize, unsigned, write_plain};
+use innodb_library::encrypted_files;
 use innodb_messages::Role;
 use rustix::io::Errno;
 
@@ -31,14 +32,14 @@ unsafe extern "C" fn pread64(handle: c_int, into: *mut c_void, count: usize, off
             told(read.map(|()| count.cast_signed()), -1)
         }
         // SAFETY: the arguments are the caller's.
-        _ => unsafe { calls::pread64(handle, into, count, offset) },
+        _ => unsafe { encrypted_files::pread64(handle, into, count, offset) },
     }
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pwrite64(handle: c_int, bytes: *const c_void, count: usize, offset: i64) -> isize {
     // SAFETY: the arguments are the caller's.
-    let call = || unsafe { calls::pwrite64(handle, bytes, count, offset) };
+    let call = || unsafe { encrypted_files::pwrite64(handle, bytes, count, offset) };
     // SAFETY: the caller lends so many bytes, which nobody changes meanwhile unless they are the log's.
     let buffer = || unsafe { std::slice::from_raw_parts(bytes.cast(), count) };
     let written = match known(handle).filter(|_| count != 0).zip(unsigned(offset).ok()) {
@@ -62,7 +63,7 @@ unsafe extern "C" fn write(handle: c_int, bytes: *const c_void, count: usize) ->
         return told(Err(errno), -1);
     }
     // SAFETY: the arguments are the caller's.
-    let call = || unsafe { calls::write(handle, bytes, count) };
+    let call = || unsafe { encrypted_files::write(handle, bytes, count) };
     match known(handle) {
         Some((instance, Handle::Written)) if count != 0 => {
             // SAFETY: the caller lends so many bytes.
@@ -119,7 +120,7 @@ unsafe extern "C" fn ftruncate64(handle: c_int, length: i64) -> c_int {
         }
         Some((instance, Handle::Written)) => told(resize(instance, handle, |_| length), -1),
         // SAFETY: the arguments are the caller's.
-        _ => unsafe { calls::ftruncate64(handle, length) },
+        _ => unsafe { encrypted_files::ftruncate64(handle, length) },
     }
 }
 
@@ -136,7 +137,7 @@ unsafe extern "C" fn fallocate64(handle: c_int, mode: c_int, offset: i64, length
         (Some((_, Handle::Tablespace(_))), _) => Ok(0),
         (Some((_, Handle::Written)), _) => Err(Errno::OPNOTSUPP),
         // SAFETY: the arguments are the caller's.
-        _ => return unsafe { calls::fallocate64(handle, mode, offset, length) },
+        _ => return unsafe { encrypted_files::fallocate64(handle, mode, offset, length) },
     };
     told(allocated, -1)
 }

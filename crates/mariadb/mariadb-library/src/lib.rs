@@ -32,6 +32,7 @@ mod commits;
 mod contents;
 mod functions;
 mod galera;
+mod galera_cache;
 mod iam;
 mod local_sessions;
 mod log;
@@ -96,5 +97,6 @@ extern "C" fn begin() {
             "the binlog cache cannot be kept out of the volume: {error}"
         ));
     }
-    setup::begin(setup);
+    // SAFETY: the process still has one thread.
+    unsafe { setup::begin(setup) };
 }

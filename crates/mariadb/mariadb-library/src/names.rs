@@ -31,7 +31,8 @@ unsafe extern "C" fn openat64(folder: c_int, path: *const c_char, flags: c_int, 
     let opened = match unsafe { within(folder, path) } {
         // Folders are all there from the start.
         Some((instance, path)) if flags & O_PATH == 0 => open(instance, &path, flags, call),
-        _ => call(flags).and_then(|handle| {
+        // SAFETY: the path is the caller's.
+        _ => unsafe { names::open_outside(folder, path, flags, call) }.and_then(|handle| {
             // SAFETY: the kernel has accepted the path as a C string.
             let path = unsafe { CStr::from_ptr(path) };
             if flags & O_APPEND != 0 && path.to_bytes().ends_with(AUDIT_FILE.as_bytes()) {

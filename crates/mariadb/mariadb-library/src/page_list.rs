@@ -10,10 +10,11 @@ use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
 use std::ptr::null_mut;
 
+use innodb_library::names;
 use innodb_messages::Need;
 use libc::FILE;
 
-use crate::calls::{self, errno_of, told};
+use crate::calls::{errno_of, told};
 use crate::paths::within;
 
 const LIST: &[u8] = b"ib_buffer_pool";
@@ -48,7 +49,7 @@ unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*mut FILE> {
     unsafe {
         let (instance, name) = within(libc::AT_FDCWD, path)?;
         let opened = match (name.as_slice(), mode.read().cast_unsigned()) {
-            (LIST, b'r') => instance.prepare(LIST, Need::Bytes).map(|_| calls::fopen64(path, mode)),
+            (LIST, b'r') => instance.prepare(LIST, Need::Bytes).and_then(|_| names::open_plain_stream(path, mode)),
             (NEXT_LIST, b'w') => {
                 let file = File::create(OsStr::from_bytes(CStr::from_ptr(path).to_bytes()));
                 let functions = StreamFunctions {

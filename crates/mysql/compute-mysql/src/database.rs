@@ -107,7 +107,7 @@ impl MySql {
             kill_left_in(&folder.join(DATA), "an earlier MySQL")?;
         }
         let log_folder = folder.join(TEMPORARY).join(log_file::FOLDER);
-        let local = impersonate(|| Local::begin(folder, directory.clone()))?;
+        let local = impersonate(|| Local::begin(folder, directory.clone(), self.config.local_encryption.disposable_key()))?;
         impersonate(|| files::make(&log_folder))?;
         let mut file = make_file(&log_folder.join(FreshLog::NAME))?;
         file.write_all(&log.bytes)?;
@@ -309,7 +309,7 @@ impl Database for MySql {
             self.init_statements(restored.reset.as_ref()).map_err(failed)?,
         );
         (make_file(&init_file).and_then(|mut file| file.write_all(statements.as_bytes()))).map_err(failed)?;
-        command.arg(path_argument("init-file", &init_file));
+        command.arg(path_argument("init-file", &init_file)).envs(restored.local.key_variable());
         let builder = FlushBuilder::new((restored.directory, catalog), restored.ends);
         let mut flushes = MysqlFlushes::new(builder, &restored.metadata, restored.binlog.map(|binlog| binlog.name));
         if restored.reset.is_some() {
@@ -352,6 +352,7 @@ impl Database for MySql {
         let pages = Arc::new(ChangedPages::within(&folder.join(TEMPORARY), &directory.borrow()).map_err(failed)?);
         let mut builder = FlushBuilder::new((directory, SharedCatalog::default()), (Lsn::ZERO, log.end));
         builder.keeps_contents = false;
+        let key = local.key_variable();
         let library = self.serve_library(
             MysqlFlushes::new(builder, &[], None),
             local,
@@ -361,7 +362,7 @@ impl Database for MySql {
         let mut command = self
             .command(&settings, Some(&binlog), ServerRole::Reader, start.volume)
             .map_err(failed)?;
-        command.args(replica::arguments(&folder));
+        command.args(replica::arguments(&folder)).envs(key);
         let prepared = Prepared {
             began,
             command,

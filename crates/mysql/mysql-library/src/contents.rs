@@ -8,7 +8,7 @@ use innodb_library::commits::groups;
 use innodb_library::contents::{self, known, resize, resize_locally, unsigned, write_plain};
 use innodb_library::handles::Handle;
 use innodb_library::instance::Instance;
-use innodb_library::{accounting, endpoint, logins, pages, setup};
+use innodb_library::{accounting, encrypted_files, endpoint, logins, pages, setup};
 use innodb_messages::{Change, Role};
 use mysql_log::BLOCK_BYTES;
 use mysql_log::file::{RECORDS_OFFSET, checkpoint, is_unlogged};
@@ -36,14 +36,14 @@ unsafe extern "C" fn pread64(handle: c_int, into: *mut c_void, count: usize, off
             told(read.map(usize::cast_signed), -1)
         }
         // SAFETY: the arguments are the caller's.
-        _ => unsafe { calls::pread64(handle, into, count, offset) },
+        _ => unsafe { encrypted_files::pread64(handle, into, count, offset) },
     }
 }
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn pwrite64(handle: c_int, bytes: *const c_void, count: usize, offset: i64) -> isize {
     // SAFETY: the arguments are the caller's.
-    let call = || unsafe { calls::pwrite64(handle, bytes, count, offset) };
+    let call = || unsafe { encrypted_files::pwrite64(handle, bytes, count, offset) };
     let Some(((instance, kind), offset)) = known(handle).filter(|_| count != 0).zip(unsigned(offset).ok()) else {
         return call();
     };
@@ -85,7 +85,7 @@ fn write_log(instance: &Instance, offset: u64, bytes: &[u8]) -> Result<()> {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn write(handle: c_int, bytes: *const c_void, count: usize) -> isize {
     // SAFETY: the arguments are the caller's.
-    let call = || unsafe { calls::write(handle, bytes, count) };
+    let call = || unsafe { encrypted_files::write(handle, bytes, count) };
     let written = logins::before_output(handle).and_then(|()| match known(handle) {
         // SAFETY: the caller lends so many bytes.
         Some((instance, Handle::Written)) if count != 0 => write_plain(
@@ -142,7 +142,7 @@ unsafe extern "C" fn ftruncate64(handle: c_int, length: i64) -> c_int {
         pages::note_truncation(space);
     }
     // SAFETY: the arguments are the caller's.
-    set_length(handle, |_| length).unwrap_or_else(|| unsafe { calls::ftruncate64(handle, length) })
+    set_length(handle, |_| length).unwrap_or_else(|| unsafe { encrypted_files::ftruncate64(handle, length) })
 }
 
 /// The volume's files have no holes.
@@ -150,7 +150,7 @@ unsafe extern "C" fn ftruncate64(handle: c_int, length: i64) -> c_int {
 unsafe extern "C" fn fallocate64(handle: c_int, mode: c_int, offset: i64, length: i64) -> c_int {
     match Handle::of(handle) {
         // SAFETY: the arguments are the caller's.
-        None => unsafe { calls::fallocate64(handle, mode, offset, length) },
+        None => unsafe { encrypted_files::fallocate64(handle, mode, offset, length) },
         Some(Handle::Tablespace(space))
             if mode == 0 && tablespaces::refuses_growth(space, offset.saturating_add(length)) =>
         {

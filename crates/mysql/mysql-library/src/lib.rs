@@ -58,7 +58,8 @@ static BEGIN: extern "C" fn() = begin;
 extern "C" fn begin() {
     let variable = std::env::var(Setup::VARIABLE).unwrap_or_default();
     let installed = match Setup::decode(&variable) {
-        Some(setup) => install(&setup).map(|()| setup::begin(setup)),
+        // SAFETY: the process has one thread yet.
+        Some(setup) => install(&setup).map(|()| unsafe { setup::begin(setup) }),
         None if variable == Setup::TRIAL => descriptions::install(),
         // In any other program every call is passed on.
         None => Ok(()),

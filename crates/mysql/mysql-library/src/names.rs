@@ -32,7 +32,8 @@ unsafe extern "C" fn open64(path: *const c_char, flags: c_int, mode: mode_t) -> 
         None if instance().is_some() && !path.is_null() && is_log(unsafe { CStr::from_ptr(path) }) => {
             open_as(Handle::Log, flags, call)
         }
-        _ => call(flags),
+        // SAFETY: the path is the caller's.
+        _ => unsafe { names::open_outside(AT_FDCWD, path, flags, call) },
     };
     told(opened, -1)
 }
@@ -89,6 +90,7 @@ unsafe extern "C" fn fopen64(path: *const c_char, mode: *const c_char) -> *mut F
                 Answer::Tablespace(space) => {
                     tablespaces::identifying_file(space).map(|handle| calls::fdopen(handle, mode))
                 }
+                Answer::Plain => names::open_plain_stream(path, mode),
                 _ => Ok(calls::fopen64(path, mode)),
             });
         told(opened, null_mut())

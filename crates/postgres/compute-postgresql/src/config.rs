@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use compute::capacity::RangeMax;
 use compute::config::{HostsFile, Instance, Limits, PausePolicy, Readers, Site, StorageAddress, TransferRate};
+use compute::local_encryption::LocalEncryption;
 use compute::memory::Room;
 use compute::saved_volume::SavedVolume;
 use compute::topology::{Identifiers, Topology};
@@ -127,6 +128,9 @@ pub struct InstanceConfig {
     /// The maximum of its capacity range. Not a setting.
     #[serde(skip)]
     pub range_max: RangeMax,
+    /// Whether its servers' files are encrypted. Not a setting.
+    #[serde(skip)]
+    pub local_encryption: LocalEncryption,
     /// When the cluster pauses. Not a setting.
     #[serde(skip)]
     pub pause_policy: PausePolicy,
@@ -242,6 +246,7 @@ impl InstanceConfig {
             makes_volume: self.cluster_key.is_none() || self.is_being_created,
             expects_other_volumes: self.is_being_created,
             is_keeper: self.is_keeper,
+            encrypts_local_files: self.local_encryption.is_on(),
             pause_policy: self.pause_policy.clone(),
             site: self.site.clone(),
             folder: self.instance_directory(),

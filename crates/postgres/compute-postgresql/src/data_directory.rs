@@ -1,7 +1,7 @@
 //! The bootstrap data directory on disk.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -10,6 +10,7 @@ use bytes::Bytes;
 use compute::files::{DirectoryError, at, make};
 use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{BootstrapDirectory, ControlFile};
+use pg_local_files::{LocalFile, LocalKeys};
 use pg_wal::Marks;
 use server_user::impersonate;
 use units::{Lsn, Position, VolumeId};
@@ -20,6 +21,7 @@ use wire_format::writer_epoch::{WRITER_EPOCH_FILE, WriterEpoch};
 use crate::config::InstanceConfig;
 use crate::derived_settings::wal_compression;
 use crate::memory::{MemorySettings, note_starting_class};
+use crate::server_keys::ServerKeys;
 use crate::{inheritance, user_settings};
 
 /// Writes the bootstrap data directory of a volume that was opened at `last`, the end of its last flush, around what stays of the data
@@ -29,15 +31,11 @@ pub(crate) fn write<'a>(
     bootstrap: &BootstrapDirectory,
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
     (volume, last): (VolumeId, Position),
-) -> Result<(), DirectoryError> {
-    let inheritance = inheritance::take(config, volume, last, &bootstrap.unlogged)?;
-    fill(
-        config,
-        bootstrap,
-        locations,
-        inheritance.unlogged_lsn,
-        MemorySettings::of(config, 1),
-    )
+) -> Result<Option<ServerKeys>, DirectoryError> {
+    let keys = ServerKeys::generate(&config.local_encryption);
+    let unlogged_key = keys.as_ref().map(ServerKeys::unlogged);
+    let unlogged_lsn = inheritance::take(config, volume, last, &bootstrap.unlogged, unlogged_key.as_ref())?;
+    fill(config, (bootstrap, keys), locations, unlogged_lsn, MemorySettings::of(config, 1))
 }
 
 /// The same for a reader, which keeps nothing of its own.
@@ -45,12 +43,12 @@ pub(crate) fn write_for_reader<'a>(
     config: &InstanceConfig,
     bootstrap: &BootstrapDirectory,
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
-) -> Result<(), DirectoryError> {
+) -> Result<Option<ServerKeys>, DirectoryError> {
     inheritance::take_as_reader(config)?;
     let readers = config.local_readers.names().map_err(at(&config.directory))?;
     fill(
         config,
-        bootstrap,
+        (bootstrap, ServerKeys::generate(&config.local_encryption)),
         locations,
         None,
         MemorySettings::of(config, readers.len()),
@@ -88,21 +86,21 @@ pub(crate) fn write_writer_epoch(
 /// `unlogged_lsn` is known if the files of unlogged relations have stayed.
 fn fill<'a>(
     config: &InstanceConfig,
-    bootstrap: &BootstrapDirectory,
+    (bootstrap, keys): (&BootstrapDirectory, Option<ServerKeys>),
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
     unlogged_lsn: Option<Lsn>,
     memory: MemorySettings,
-) -> Result<(), DirectoryError> {
+) -> Result<Option<ServerKeys>, DirectoryError> {
     let data = config.data_directory();
-    impersonate(|| write_files(&data, bootstrap, locations, unlogged_lsn))?;
+    impersonate(|| write_files(&data, (bootstrap, keys.as_ref().map(|keys| &keys.local)), locations, unlogged_lsn))?;
     let managed = config.latest_managed();
     note_starting_class(managed.usable_bytes());
-    user_settings::refer(&config.directory, &data, &default_settings(config, memory), &managed)
+    user_settings::refer(&config.directory, &data, &default_settings(config, memory), &managed).map(|()| keys)
 }
 
 fn write_files<'a>(
     data: &Path,
-    bootstrap: &BootstrapDirectory,
+    (bootstrap, keys): (&BootstrapDirectory, Option<&LocalKeys>),
     locations: impl Iterator<Item = (u32, &'a Bytes)>,
     unlogged_lsn: Option<Lsn>,
 ) -> Result<(), DirectoryError> {
@@ -117,7 +115,7 @@ fn write_files<'a>(
                 let control = ControlFile::parse(bytes).map_err(|error| at(&path)(io::Error::other(error)))?;
                 fs::write(&path, control.with_unlogged_lsn(lsn)).map_err(at(&path))?;
             }
-            _ => fs::write(&path, bytes).map_err(at(&path))?,
+            _ => write_file(&path, bytes, keys.zip(LocalFile::at(name))).map_err(at(&path))?,
         }
     }
     let notes = data.join(TABLESPACE_LOCATIONS);
@@ -131,9 +129,21 @@ fn write_files<'a>(
         let open = File::options().create(true).truncate(false).write(true).open(&path);
         let file = open.map_err(at(&path))?;
         file.set_len(piece.file_bytes).map_err(at(&path))?;
-        file.write_all_at(&piece.bytes, piece.offset).map_err(at(&path))?;
+        let mut bytes = piece.bytes.to_vec();
+        if let Some((keys, id)) = keys.zip(LocalFile::at(&piece.path)) {
+            keys.apply_to_wal(id, piece.offset, &mut bytes);
+        }
+        file.write_all_at(&bytes, piece.offset).map_err(at(&path))?;
     }
     Ok(())
+}
+
+fn write_file(path: &Path, bytes: &[u8], encryption: Option<(&LocalKeys, LocalFile)>) -> io::Result<()> {
+    let mut file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+    match encryption {
+        Some((keys, id)) => Ok(keys.open(id, file).pwrite_all(bytes, 0)?),
+        None => file.write_all(bytes),
+    }
 }
 
 /// The lines of settings that apply unless a user overrides them.

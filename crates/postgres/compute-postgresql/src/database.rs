@@ -134,8 +134,9 @@ impl Database for PostgreSql {
         // Again: a writer before this one could change them until now.
         let settings = user_settings(config, self.accepted.take())?;
         let begun = Position::new(epoch, bootstrap.last.end);
-        data_directory::write(config, &bootstrap, tablespaces(end.catalog), (volume, opened.last))
-            .and_then(|()| inheritance::expect(config, volume, opened.last, begun))
+        let keys = data_directory::write(config, &bootstrap, tablespaces(end.catalog), (volume, opened.last))
+            .map_err(|error| broken("write the data directory", &error))?;
+        inheritance::expect(config, volume, opened.last, begun)
             .and_then(|()| data_directory::write_writer_epoch(config, opened, &marks))
             .map_err(|error| broken("write the data directory", &error))?;
         let flush = checkpoint_flush(&bootstrap.last, &mut marks)?;
@@ -149,6 +150,7 @@ impl Database for PostgreSql {
             marks,
             facts,
             settings,
+            keys,
         };
         if slots::exist(end.catalog) {
             let switch = switch_for_slots(config.programs(), &config.directory, &data);

@@ -10,6 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
 use compute::files::{at, make};
+use compute::local_encryption::LocalEncryption;
 use compute::system::now_us;
 use compute::volume_reader::VolumeReader;
 use pg_datadir::control_file::CONTROL_FILE;
@@ -25,7 +26,8 @@ use wire_format::SentPage;
 use crate::catalog::init_forks;
 use crate::config::EXPORT_READS_MAX;
 use crate::data_files::{listing, read_control};
-use crate::{inheritance, state};
+use crate::inheritance::{self, Unlogged};
+use crate::{state, unlogged_key};
 
 /// It divides [`BLOCKS_PER_FILE`], so no read spans two files.
 const PAGES_AT_ONCE: u32 = 128;
@@ -124,25 +126,30 @@ fn write_at(path: &Path, bytes: &[u8], offset: u64) -> io::Result<File> {
 
 /// Adds the rows of the unlogged relations to a directory that [`write()`] has written. They exist only if one of the folders in `instances`
 /// belongs to a writer that was shut down at the reader's position. Returns whether they do.
-pub fn add_unlogged(reader: &VolumeReader, volume: VolumeId, instances: &Path, data: &Path) -> io::Result<bool> {
-    let unlogged_lsn = |old: &Path| inheritance::orderly_end(old, volume, reader.last);
+pub fn add_unlogged(
+    (reader, volume): (&VolumeReader, VolumeId),
+    (instances, encryption): (&Path, &LocalEncryption),
+    data: &Path,
+) -> io::Result<bool> {
+    let kept_in = |old: &Path| inheritance::orderly_end(old, (volume, reader.last), encryption);
     let mut candidates = listing::names(instances)?
         .into_iter()
         .map(|name| instances.join(name).join("data"));
-    let Some((lsn, old)) = candidates.find_map(|old| Some((unlogged_lsn(&old)?, old))) else {
+    let Some((kept, old)) = candidates.find_map(|old| Some((kept_in(&old).transpose()?, old))) else {
         return Ok(false);
     };
+    let Unlogged { lsn, key } = kept?;
     impersonate(|| {
         let control = read_control(data)?;
         let first_files = init_forks(&reader.catalog).map(|(relation, _)| tablespaces::file(control.major(), relation));
         let first_files = first_files.collect();
         for (name, _) in listing::files(&old, control.major())? {
             if fate::of(&name, &first_files) == Fate::StaysInOrder {
-                fs::copy(old.join(&name), data.join(&name)).map_err(at(name.as_ref()))?;
+                unlogged_key::copy(&name, (&old, key.as_ref()), (data, None)).map_err(at(name.as_ref()))?;
             }
         }
         fs::write(data.join(CONTROL_FILE), control.with_unlogged_lsn(lsn))
     })?;
     let started = || io::Error::other("the cluster was started while its unlogged tables were being copied");
-    unlogged_lsn(&old).map(|_| true).ok_or_else(started)
+    kept_in(&old)?.map(|_| true).ok_or_else(started)
 }

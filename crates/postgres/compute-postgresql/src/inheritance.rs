@@ -18,6 +18,8 @@ use std::time::{Duration, Instant};
 
 use compute::discarded::{Discarded, is_discarded};
 use compute::files::{DirectoryError, at, make, remove, replace};
+use compute::local_encryption::LocalEncryption;
+use encryption::KeyId;
 use pg_datadir::fate::{self, Fate};
 use serde::{Deserialize, Serialize};
 use server_user::impersonate;
@@ -25,6 +27,7 @@ use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 
 use crate::config::InstanceConfig;
+use crate::unlogged_key::{self, UnloggedKey};
 
 /// The note, in the data directory.
 const NOTE: &str = "borealis_reign.json";
@@ -58,6 +61,15 @@ struct End {
     /// Epoch and end of the first record of a writer epoch that may have broken off before its PostgreSQL started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     next: Option<(u64, u64)>,
+    /// The data key from which the key of the unlogged relations is derived, if they are encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    data_key: Option<KeyId>,
+}
+
+impl End {
+    fn key(&self, encryption: &LocalEncryption) -> io::Result<Option<UnloggedKey>> {
+        self.data_key.map(|source| UnloggedKey::of(encryption, source)).transpose()
+    }
 }
 
 impl Note {
@@ -91,20 +103,24 @@ fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// What stayed.
-pub(crate) struct Inheritance {
-    /// After an orderly end: the next LSN for pages of unlogged indexes.
-    pub(crate) unlogged_lsn: Option<Lsn>,
+/// The unlogged relations of a data directory.
+#[derive(Clone)]
+pub(crate) struct Unlogged {
+    /// The next LSN for pages of their indexes.
+    pub(crate) lsn: Lsn,
+    /// Their key, in an encrypted cluster.
+    pub(crate) key: Option<UnloggedKey>,
 }
 
 /// Makes room for the bootstrap data directory of a volume that was opened at `last`, the end of its last flush: nothing is left in the
-/// instance's data directory but what stays. `unlogged`: the first files of unlogged relations.
+/// instance's data directory but what stays. `unlogged`: the first files of unlogged relations. If they stay, they get `key`, and their next LSN is returned.
 pub(crate) fn take(
     config: &InstanceConfig,
     volume: VolumeId,
     last: Position,
     unlogged: &BTreeSet<String>,
-) -> Result<Inheritance, DirectoryError> {
+    key: Option<&UnloggedKey>,
+) -> Result<Option<Lsn>, DirectoryError> {
     let data = config.data_directory();
     let others = others(config)?;
     let end_of = |data: &Path| Note::read(data)?.end_at(volume, last).cloned();
@@ -135,9 +151,39 @@ pub(crate) fn take(
         Fate::Stays => true,
     };
     keep_only(&data, &stays)?;
-    Ok(Inheritance {
-        unlogged_lsn: end.map(|end| Lsn::from_raw(end.unlogged_lsn)),
-    })
+    let Some(end) = end else { return Ok(None) };
+    let (lsn, source) = (Lsn::from_raw(end.unlogged_lsn), key.and_then(|key| key.source));
+    if end.data_key != source || source.is_none() && key.is_some() {
+        let stored = end.key(&config.local_encryption);
+        let stored = if unlogged.is_empty() { None } else { stored.map_err(at(&data))? };
+        // A crash in between must leave no note that holds.
+        note_writer_epoch(config, volume, last.epoch)?;
+        impersonate(|| change_key(&data, unlogged, stored.as_ref(), key))?;
+        if source.is_some() {
+            note_end(&data, (volume, last), lsn, source)?;
+        }
+    }
+    Ok(Some(lsn))
+}
+
+/// Rewrites the unlogged relations with another key, and syncs them.
+fn change_key(
+    data: &Path,
+    unlogged: &BTreeSet<String>,
+    from: Option<&UnloggedKey>,
+    to: Option<&UnloggedKey>,
+) -> Result<(), DirectoryError> {
+    let folders = BTreeSet::from_iter(unlogged.iter().filter_map(|first| Some(first.rsplit_once('/')?.0)));
+    for folder in folders.into_iter().filter(|folder| data.join(folder).is_dir()) {
+        for (name, _) in list(data, folder)? {
+            if fate::of(&name, unlogged) == Fate::StaysInOrder {
+                let file = data.join(&name);
+                let changed = unlogged_key::copy(&name, (data, from), (data, to));
+                changed.and_then(|()| sync(&file)).map_err(at(&file))?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Makes room for a reader's bootstrap data directory. It gets copies of the files that people put into the writer's data directory, such
@@ -198,7 +244,7 @@ pub(crate) fn note_writer_epoch(config: &InstanceConfig, volume: VolumeId, epoch
 pub(crate) fn end(
     config: &InstanceConfig,
     last: Position,
-    unlogged_lsn: Lsn,
+    Unlogged { lsn: unlogged_lsn, key }: Unlogged,
     unlogged: &BTreeSet<String>,
 ) -> Result<(), DirectoryError> {
     let data = config.data_directory();
@@ -206,12 +252,23 @@ pub(crate) fn end(
     let mut note = Note::read(&data)
         .filter(|note| note.epoch == last.epoch.raw())
         .ok_or_else(of_another)?;
+    let mut data_key = key.as_ref().and_then(|key| key.source);
+    if key.is_some() && data_key.is_none() && !unlogged.is_empty() {
+        let lasting = UnloggedKey::latest(&config.local_encryption).filter(|key| key.source.is_some());
+        let Some(lasting) = lasting else {
+            tracing::warn!("unlogged.keep: the unlogged tables are emptied, because this host lacks the data keys");
+            return Ok(());
+        };
+        impersonate(|| change_key(&data, unlogged, key.as_ref(), Some(&lasting)))?;
+        data_key = lasting.source;
+    }
     let mut write = |boot: Option<String>| {
         note.end = Some(End {
             lsn: last.lsn.raw(),
             unlogged_lsn: unlogged_lsn.raw(),
             boot,
             next: None,
+            data_key,
         });
         note.write(&data)
     };
@@ -224,18 +281,28 @@ pub(crate) fn end(
 }
 
 /// Makes the writer that opens the volume at `last` keep the unlogged relations and the statistics that were put into this directory.
-/// The caller has synced them.
+/// The caller has synced them, and they are not encrypted.
 pub fn note_orderly_end(
     data: &Path,
     volume: VolumeId,
     last: Position,
     unlogged_lsn: Lsn,
 ) -> Result<(), DirectoryError> {
+    note_end(data, (volume, last), unlogged_lsn, None)
+}
+
+fn note_end(
+    data: &Path,
+    (volume, last): (VolumeId, Position),
+    unlogged_lsn: Lsn,
+    data_key: Option<KeyId>,
+) -> Result<(), DirectoryError> {
     let end = End {
         lsn: last.lsn.raw(),
         unlogged_lsn: unlogged_lsn.raw(),
         boot: None,
         next: None,
+        data_key,
     };
     Note {
         volume: volume.to_string(),
@@ -245,23 +312,33 @@ pub fn note_orderly_end(
     .write(data)
 }
 
-/// The next LSN for unlogged indexes, if this directory has the unlogged relations as of `last`.
-pub(crate) fn orderly_end(data: &Path, volume: VolumeId, last: Position) -> Option<Lsn> {
-    Some(Lsn::from_raw(Note::read(data)?.end_at(volume, last)?.unlogged_lsn))
+/// The unlogged relations as of `last`, if this directory has them.
+pub(crate) fn orderly_end(
+    data: &Path,
+    (volume, last): (VolumeId, Position),
+    encryption: &LocalEncryption,
+) -> io::Result<Option<Unlogged>> {
+    let Some(end) = Note::read(data).and_then(|note| note.end_at(volume, last).cloned()) else {
+        return Ok(None);
+    };
+    Ok(Some(Unlogged {
+        lsn: Lsn::from_raw(end.unlogged_lsn),
+        key: end.key(encryption)?,
+    }))
 }
 
 /// Completes the folder [`UPGRADED`] for the writer that opens `volume` at `last`. The data directory stays valid for the old volume.
 pub(crate) fn complete_upgraded(
     config: &InstanceConfig,
-    (volume, last): (VolumeId, Position),
-    unlogged_lsn: Lsn,
+    end: (VolumeId, Position),
+    Unlogged { lsn, key }: Unlogged,
     unlogged: &BTreeSet<String>,
 ) -> Result<(), DirectoryError> {
     let upgraded = config.instance_directory().join(UPGRADED);
     impersonate(|| {
         copy_strangers(&config.data_directory(), &upgraded, "").and_then(|()| sync_what_stays(&upgraded, "", unlogged))
     })?;
-    note_orderly_end(&upgraded, volume, last, unlogged_lsn)
+    note_end(&upgraded, end, lsn, key.and_then(|key| key.source))
 }
 
 /// The data directories of the other instances that are no readers, and those that upgrades have prepared.

@@ -28,6 +28,7 @@ use crate::postgresql::Postmaster;
 use crate::postgresql_log::PostgresqlLog;
 use crate::replication::Walsender;
 use crate::resizer::Resizer;
+use crate::server_keys::ServerKeys;
 use crate::settings::{self, StartFacts};
 use crate::settings_files::SettingsFiles;
 use crate::{settings_check, shared_memory};
@@ -48,6 +49,8 @@ pub(crate) struct Launch<'a> {
     pub(crate) user_preload_libraries: &'a str,
     /// These override the settings files.
     pub(crate) raised_limits: &'a [(&'static str, usize)],
+    /// Those with which the data directory was written.
+    pub(crate) keys: Option<ServerKeys>,
     /// Of a standby: its writer's.
     pub(crate) followed: Option<Parameters>,
     /// How many servers of a fixed size divide the memory of one page cache.
@@ -57,6 +60,7 @@ pub(crate) struct Launch<'a> {
 /// A PostgreSQL that was started.
 pub(crate) struct Launched {
     pub(crate) config: Rc<InstanceConfig>,
+    pub(crate) keys: Option<ServerKeys>,
     pub(crate) postmaster: Postmaster,
     pub(crate) log: PostgresqlLog,
     pub(crate) walsender: Walsender,
@@ -108,6 +112,7 @@ impl Launch<'_> {
         let channel_files = channel.share();
         let mut command = settings::command(&config, &facts);
         command.envs(channel_files.iter().map(|(variable, file)| (variable, file.path())));
+        command.envs(self.keys.iter().map(|keys| (pg_local_files::VARIABLE, keys.local.encode())));
         command.env(page_cache::sizing::VARIABLE, sizing.path());
         command.env(
             lease::VARIABLE,
@@ -125,6 +130,7 @@ impl Launch<'_> {
         tracing::info!(pid = postmaster.pid(), "postgresql.start");
         Ok(Launched {
             config,
+            keys: self.keys,
             postmaster,
             log: PostgresqlLog::forward(log),
             walsender,

@@ -5,7 +5,8 @@
 //! (`inheritance`).
 
 use std::cell::RefCell;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::pin::Pin;
 use std::rc::Rc;
 
@@ -19,6 +20,7 @@ use compute::topology::Topology;
 use compute::{Ended, broken};
 use pg_datadir::control_file::CONTROL_FILE;
 use pg_datadir::{ControlFile, tablespaces};
+use pg_local_files::LocalFile;
 use pg_wal::{Marks, WAL_PAGE_BYTES, encode_page_image, record_start};
 use server_user::impersonate;
 use units::{Epoch, Lsn, Page, PageKey, Position, VolumeId};
@@ -32,9 +34,11 @@ use crate::catalog::init_forks;
 use crate::config::InstanceConfig;
 use crate::first_start::Subscriptions;
 use crate::flush::{FlushBuilder, FlushError};
+use crate::inheritance::Unlogged;
 use crate::last_page::LogFacts;
 use crate::launched::{Launch, Launched};
 use crate::replication::{Replication, knock};
+use crate::server_keys::ServerKeys;
 use crate::settings::LOGICAL_REPLICATION;
 use crate::settings_that_worked::SettingsThatWorked;
 use crate::slots::{Slots, Takeover};
@@ -57,6 +61,7 @@ pub(crate) struct Restored {
     pub(crate) settings: SettingsThatWorked,
     pub(crate) raised_limits: Vec<(&'static str, usize)>,
     pub(crate) subscriptions: Subscriptions,
+    pub(crate) keys: Option<ServerKeys>,
 }
 
 /// A writer's PostgreSQL.
@@ -107,6 +112,7 @@ impl Running {
             user_preload_libraries: &restored.settings.libraries,
             raised_limits: &restored.raised_limits,
             followed: None,
+            keys: restored.keys,
             cache_sharers_count: 1,
         };
         let launched = launch.start()?;
@@ -132,6 +138,7 @@ impl Running {
             data_directory: launched.config.data_directory(),
             timeline: launched.walsender.timeline,
             file_bytes: facts.wal_file_bytes,
+            keys: launched.keys.as_ref().map(|keys| keys.local.clone()),
         };
         Running {
             flushes: flushes.noting_in(launched.cache.clone()).with_slots(slots),
@@ -174,6 +181,16 @@ impl Running {
         let bytes = impersonate(|| std::fs::read(self.launched.config.data_directory().join(CONTROL_FILE)));
         let bytes = bytes.map_err(|error| broken(CONTROL_FILE, &error))?;
         ControlFile::parse(&bytes).map_err(|error| broken(CONTROL_FILE, &error))
+    }
+
+    fn read_final_pages(&self) -> io::Result<Vec<u8>> {
+        let mut file = impersonate(|| File::open(self.launched.config.data_directory().join(final_pages::FILE)))?;
+        let mut bytes = Vec::new();
+        match &self.launched.keys {
+            Some(keys) => (keys.local.open(LocalFile::disposable(final_pages::FILE), file)).read_to_end(&mut bytes)?,
+            None => file.read_to_end(&mut bytes)?,
+        };
+        Ok(bytes)
     }
 
     /// Appends pages to the log, as if PostgreSQL had logged them.
@@ -300,7 +317,7 @@ impl Server for Running {
         if !control.is_shut_down() || self.flushes.marks().last_record != control.checkpoint_start() {
             return Ok(false);
         }
-        let pages = match impersonate(|| std::fs::read(self.launched.config.data_directory().join(final_pages::FILE))) {
+        let pages = match self.read_final_pages() {
             Ok(file) => final_pages::decode(file.into()).map_err(|error| broken(final_pages::FILE, &error))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(broken(final_pages::FILE, &error)),
@@ -315,8 +332,11 @@ impl Server for Running {
         let catalog = self.catalog.read();
         let control = self.control_file()?;
         let unlogged = init_forks(&catalog).map(|(relation, _)| tablespaces::file(control.major(), relation));
-        let unlogged_lsn = control.unlogged_lsn();
-        inheritance::end(&self.launched.config, last, unlogged_lsn, &unlogged.collect())
+        let kept = Unlogged {
+            lsn: control.unlogged_lsn(),
+            key: self.launched.keys.as_ref().map(ServerKeys::unlogged),
+        };
+        inheritance::end(&self.launched.config, last, kept, &unlogged.collect())
             .map_err(|error| broken("the data directory", &error))
     }
 

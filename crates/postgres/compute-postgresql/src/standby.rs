@@ -130,7 +130,7 @@ impl HotStandby {
         postgresql::clear_predecessor(&config.data_directory(), &config.socket_directory(), KILL_LIMIT)
             .map_err(|error| broken("end an earlier PostgreSQL", &error))?;
         bootstrap.files.extend(crate::upgrade::origin_file(start.catalog));
-        data_directory::write_for_reader(&config, &bootstrap, tablespaces(start.catalog))
+        let keys = data_directory::write_for_reader(&config, &bootstrap, tablespaces(start.catalog))
             .map_err(|error| broken("write the data directory", &error))?;
 
         let listener = impersonate(|| listen(&config.postgresql_socket(FEED_PORT)))
@@ -152,6 +152,7 @@ impl HotStandby {
             wal_file_bytes: facts.wal_file_bytes,
             user_preload_libraries,
             raised_limits: &[],
+            keys,
             followed: Some(marks.parameters),
             cache_sharers_count: readers.len(),
         };

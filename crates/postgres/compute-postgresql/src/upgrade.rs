@@ -56,8 +56,8 @@ pub(crate) async fn convert(config: &InstanceConfig, conversion: Conversion<'_>)
     let marks = Marks::decode(&reader.marks).map_err(io::Error::other)?;
     checks::require_no_slots(&reader.catalog)?;
     let workspace = Workspace::create(config)?;
-    let unlogged_lsn = inheritance::orderly_end(&config.data_directory(), volume, reader.last);
-    old_directory::write(config, reader, unlogged_lsn.is_some()).await?;
+    let unlogged = inheritance::orderly_end(&config.data_directory(), (volume, reader.last), &config.local_encryption)?;
+    old_directory::write(config, reader, unlogged.as_ref()).await?;
     tracing::info!("upgrade.exported");
 
     // The instance keeps its read lease and answers the agent meanwhile.
@@ -71,9 +71,9 @@ pub(crate) async fn convert(config: &InstanceConfig, conversion: Conversion<'_>)
     files
         .blobs
         .insert(UPGRADED_FROM.to_owned(), volume.bytes().to_vec().into());
-    if let Some(unlogged_lsn) = unlogged_lsn {
+    if let Some(unlogged) = unlogged {
         let (own, end) = (config.clone(), (fork.0, Position::new(fork.1, files.marks.end)));
-        tokio::task::spawn_blocking(move || changes::pass_on_unlogged(&own, major, end, unlogged_lsn)).await??;
+        tokio::task::spawn_blocking(move || changes::pass_on_unlogged(&own, major, end, unlogged)).await??;
     }
     tracing::info!(kept = kept.len(), pages = files.pages_count(), "upgrade.converted");
     Ok(Converted {

@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
+use pg_local_files::{LocalFile, LocalKeys};
 use rustix::fs::{Mode, OFlags};
 use server_user::impersonate;
 use units::Lsn;
@@ -21,6 +22,7 @@ pub(crate) struct WalFiles {
     pub(crate) data_directory: PathBuf,
     pub(crate) timeline: u32,
     pub(crate) file_bytes: u64,
+    pub(crate) keys: Option<LocalKeys>,
 }
 
 impl WalFiles {
@@ -29,12 +31,12 @@ impl WalFiles {
         lsn.raw() / self.file_bytes
     }
 
-    fn open(&self, lsn: Lsn) -> io::Result<File> {
+    fn open(&self, lsn: Lsn) -> io::Result<(File, Option<LocalFile>)> {
         let name = pg_datadir::wal_file(self.timeline, lsn, self.file_bytes);
         // The server could put a FIFO there. An access time would change the inode again after each of its writes.
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOATIME;
         impersonate(|| rustix::fs::open(self.data_directory.join(&name), flags, Mode::empty()))
-            .map(File::from)
+            .map(|file| (File::from(file), LocalFile::at(&name)))
             .map_err(|error| io::Error::new(error.kind(), format!("open {name}: {error}")))
     }
 }
@@ -47,7 +49,7 @@ pub(crate) struct WalReader {
     position: Lsn,
     flushed: Lsn,
     /// The file at `position`, once it has been opened.
-    file: Option<File>,
+    file: Option<(File, Option<LocalFile>)>,
     buffer: Vec<u8>,
 }
 
@@ -98,10 +100,13 @@ impl WalReader {
         let offset = start.raw() % self.files.file_bytes;
         let rest_bytes = self.files.file_bytes - offset;
         let bytes = flushed_bytes.min(rest_bytes).min(self.buffer.len() as u64);
-        let file = self.file.take().map_or_else(|| self.files.open(start), Ok)?;
+        let (file, id) = self.file.take().map_or_else(|| self.files.open(start), Ok)?;
         let buffer = &mut self.buffer[..bytes as usize];
         file.read_exact_at(buffer, offset)?;
-        self.file = (bytes < rest_bytes).then_some(file);
+        if let Some((keys, id)) = self.files.keys.as_ref().zip(id) {
+            keys.apply_to_wal(id, offset, buffer);
+        }
+        self.file = (bytes < rest_bytes).then_some((file, id));
         self.position = start.advanced_by(bytes);
         Ok(Some((start, buffer)))
     }

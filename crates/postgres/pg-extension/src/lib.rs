@@ -74,6 +74,7 @@ pub extern "C-unwind" fn _PG_init() {
     replication::settings::define();
     settings::define();
     scheduled_jobs::set_defaults();
+    storage::encrypted_files::install();
     hooks::fopen::install();
     hooks::open::install();
     server::isolation::install();

@@ -7,6 +7,7 @@ pub mod copied_sequences;
 pub mod database_copy;
 pub mod database_directory;
 pub mod databases;
+pub mod encrypted_files;
 pub mod file_numbers;
 pub mod final_pages;
 pub mod free_space;

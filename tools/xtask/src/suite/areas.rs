@@ -21,7 +21,7 @@ const AREAS: &[Area] = &[
         "control",
         "agent cluster-config cluster-records control-api daemon-clients daemons local-requests operations planner",
     ),
-    Area::new("encryption", "encryption key-service"),
+    Area::new("encryption", "encryption file-cipher key-service pg-local-files"),
     Area::new("failover", "compute early-release metadata-store node-link supervision"),
     Area::new("global", "global-state"),
     Area::new("hosts", "gateway host-link"),

@@ -17,9 +17,11 @@ use cluster_records::layout::{Cluster, InstanceEntry, Layout, StorageEntry, writ
 use cluster_records::links::{Role, direct_socket};
 use compute::capacity::RangeMax;
 use compute::config::{Readers, StorageAddress};
+use compute::local_encryption::LocalEncryption;
 use compute::topology::Identifiers;
 use control_api::engine::Dialect;
 
+use super::data_keys::DataKeysOf;
 use crate::shared_volumes::SharedVolumes;
 use crate::{admission, installed};
 pub use compute_postgresql::config::InstanceConfig;
@@ -128,11 +130,17 @@ pub fn of_instance(layout: &Layout, cluster: &Cluster, name: &str) -> Result<Ins
         readers: layout.readers(),
         local_readers: local_readers(layout.clone()),
         range_max: range_max(layout.clone()),
+        local_encryption: local_encryption(layout)?,
         hosts: compute::config::HostsFile(layout.hosts_file()),
         cache_memory: std::env::var_os(CACHE_MEMORY).map(PathBuf::from),
         cache_disk: std::env::var_os(CACHE_DISK).map(PathBuf::from),
         ..settings
     })
+}
+
+/// Whether a cluster's servers encrypt their local files from now on.
+pub fn local_encryption(layout: &Layout) -> Result<LocalEncryption> {
+    Ok(LocalEncryption::of(DataKeysOf(layout.clone()))?)
 }
 
 /// A fixed class takes precedence wherever the range is used, so the class need not be read here.

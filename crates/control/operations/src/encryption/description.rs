@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use anyhow::Result;
 use cluster_records::hosts::{FIRST_HOST, Hosts};
-use cluster_records::layout::{Cluster, Layout};
+use cluster_records::layout::Layout;
 use control_api::Error;
 use control_api::encryption::{DescribeEncryption, Encryption};
-use control_api::engine::{Dialect, EngineName};
 use daemon_clients::agent_protocol::AgentRequest;
 use daemon_clients::keys::protocol::{HostReport, HostRequest};
 use daemon_clients::keys::{self, KeyFile};
@@ -19,6 +18,14 @@ use crate::context::{Context, Query, block_on};
 const EXPORT_HINT: &str = "`borealis encryption export-key FILE` saves it";
 /// How long an agent may take to describe its keys.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// `docs/security/encryption.md` says where these are.
+const UNENCRYPTED_FILES: [&str; 5] = [
+    "server and audit logs",
+    "the statements of query statistics",
+    "settings",
+    "DIR/secrets",
+    "TLS keys",
+];
 
 impl Query for DescribeEncryption {
     fn run(self, context: &Context<'_>) -> Result<Encryption> {
@@ -60,7 +67,7 @@ fn of_keys(layout: &Layout) -> Result<Encryption> {
             master_key: Some(version.source().master.to_string()),
             data_key: Some(version.active().to_string()),
             created_at: Some(version.created_at),
-            unencrypted: unencrypted_files(Cluster::load(layout)?.engine),
+            unencrypted: UNENCRYPTED_FILES.map(str::to_owned).into(),
             ..Encryption::default()
         },
     };
@@ -123,29 +130,4 @@ async fn unencrypted_clones(layout: &Layout) -> Result<Vec<String>> {
         }
     }
     Ok(names)
-}
-
-/// `docs/security/encryption.md` says where these are.
-fn unencrypted_files(engine: EngineName) -> Vec<String> {
-    let of_engine: &[&str] = match engine.dialect() {
-        Dialect::Postgresql => &[
-            "local WAL",
-            "temporary files and tables",
-            "unlogged tables",
-            "sequences saved at shutdown",
-        ],
-        Dialect::Mysql => &[
-            "temporary files and tables",
-            "local binlogs",
-            "local copies of table definitions and of tables outside InnoDB",
-        ],
-    };
-    let common = [
-        "server and audit logs",
-        "Performance Insights statements",
-        "settings",
-        "DIR/secrets",
-        "TLS keys",
-    ];
-    of_engine.iter().chain(&common).map(|name| (*name).to_owned()).collect()
 }

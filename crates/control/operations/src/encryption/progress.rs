@@ -74,6 +74,7 @@ pub(super) fn parts(layout: &Layout, version: &KeyVersion) -> Result<Vec<Encrypt
         Some(reported) => of_node(&node.name, reported, &volumes, &active),
         None => unknown(&node.name, SILENT),
     }));
+    parts.extend(super::local_files::parts(layout)?);
     parts.extend(of_backup(layout, &active)?);
     parts.push(cluster_config::metadata_key::progress(&home, version.active()));
     Ok(parts)

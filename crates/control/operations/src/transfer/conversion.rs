@@ -12,6 +12,7 @@ use cluster_config::{installed, isolation};
 use cluster_records::layout::{Cluster, Layout};
 use compute::volume_reader::VolumeReader;
 use compute_postgresql::data_files::{listing, read_control};
+use cluster_config::setup::configuration;
 use compute_postgresql::export::add_unlogged;
 use compute_postgresql::settings_files::{
     AUTHENTICATION, AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles,
@@ -149,8 +150,8 @@ pub(crate) fn convert(
     server_user::hand_over(data)?;
     // The servers' user cannot pass through the destination.
     let reachable = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
-    let has_unlogged_rows =
-        add_unlogged(reader, volume, &layout.instances_folder(), &reachable).context("copy the unlogged tables")?;
+    let instances = (&*layout.instances_folder(), &configuration::local_encryption(layout)?);
+    let has_unlogged_rows = add_unlogged((reader, volume), instances, &reachable).context("copy the unlogged tables")?;
     let server = Standalone {
         bin: &bin,
         data: &reachable,

@@ -21,7 +21,7 @@ pub async fn follower_at(start: &ReaderStart<'_>, local: &Local) -> io::Result<F
         // The server's recovery reads this file anyway.
         let mut file = local.open(binlog, &start.source).await?;
         let mut bytes = vec![0; PAGES_MAX as usize * PAGE_BYTES];
-        while let count @ 1.. = io::Read::read(&mut file, &mut bytes)? {
+        while let count @ 1.. = file.read(&mut bytes)? {
             splitter.push(&bytes[..count]).map_err(io::Error::other)?;
             tokio::task::yield_now().await;
         }

@@ -43,16 +43,17 @@ impl Cluster {
     }
 
     fn end(&self, instance: &str, last: Position) {
-        end(&self.config(instance), last, Lsn::from_raw(1234), &unlogged()).expect("a note");
+        let kept = Unlogged { lsn: Lsn::from_raw(1234), key: None };
+        end(&self.config(instance), last, kept, &unlogged()).expect("a note");
     }
 
     /// What the instance finds when the volume ends there: whose files, and whether the end was in order.
     fn take(&self, instance: &str, last: Position) -> (Vec<Option<String>>, bool) {
         let config = self.config(instance);
-        let inheritance = take(&config, VOLUME, last, &unlogged()).expect("a directory");
-        assert!(inheritance.unlogged_lsn.is_none_or(|lsn| lsn == Lsn::from_raw(1234)));
+        let unlogged_lsn = take(&config, VOLUME, last, &unlogged(), None).expect("a directory");
+        assert!(unlogged_lsn.is_none_or(|lsn| lsn == Lsn::from_raw(1234)));
         let content = |file| fs::read_to_string(config.data_directory().join(file)).ok();
-        (FILES.map(content).into(), inheritance.unlogged_lsn.is_some())
+        (FILES.map(content).into(), unlogged_lsn.is_some())
     }
 }
 

@@ -22,7 +22,8 @@ use units::{ForkKey, Lsn, PageKey, Position, RelationKey, VolumeId, fork};
 use super::workspace::{self, Workspace};
 use crate::config::InstanceConfig;
 use crate::data_files::{DataFiles, listing};
-use crate::inheritance;
+use crate::inheritance::{self, Unlogged};
+use crate::unlogged_key;
 
 const RELATIONS_PER_RECORD: usize = 1000;
 /// `XLOG_XACT_ABORT | XLOG_XACT_HAS_INFO` and `XACT_XINFO_HAS_RELFILENODES`, in `access/xact.h`.
@@ -95,7 +96,7 @@ pub(super) fn pass_on_unlogged(
     config: &InstanceConfig,
     major: Major,
     end: (VolumeId, Position),
-    unlogged_lsn: Lsn,
+    unlogged: Unlogged,
 ) -> io::Result<()> {
     let ([_, new], upgraded) = (
         workspace::directories(config),
@@ -112,10 +113,15 @@ pub(super) fn pass_on_unlogged(
         others.iter().try_for_each(|(name, _)| {
             let link = upgraded.join(name);
             make(link.parent().unwrap_or(&upgraded))?;
-            fs::hard_link(new.join(name), &link).map_err(at(&link))
+            // An original has further links in the instance's data directory and in the old one. The others are unencrypted.
+            let passed_on = fs::metadata(new.join(name)).and_then(|file| match file.nlink() {
+                3.. => fs::hard_link(new.join(name), &link),
+                _ => unlogged_key::copy(name, (&new, None), (&upgraded, unlogged.key.as_ref())),
+            });
+            passed_on.map_err(at(&link))
         })
     })?;
-    Ok(inheritance::complete_upgraded(config, end, unlogged_lsn, &first_files)?)
+    Ok(inheritance::complete_upgraded(config, end, unlogged, &first_files)?)
 }
 
 /// Abort records that drop the relations which are not `kept`. They are in the format of PostgreSQL 15, which every volume takes.

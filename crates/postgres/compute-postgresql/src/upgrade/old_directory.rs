@@ -1,6 +1,6 @@
 //! The data directory that `pg_upgrade` reads. It has the catalogs and the sequences, and empty files for all other relations.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io};
@@ -19,12 +19,13 @@ use super::workspace;
 use crate::catalog::{init_forks, tablespaces};
 use crate::config::InstanceConfig;
 use crate::data_files::listing;
-use crate::export;
+use crate::inheritance::Unlogged;
+use crate::{export, unlogged_key};
 
 const PAGES_AT_ONCE: u32 = 128;
 
-/// `has_unlogged` says that the instance's data directory has the rows of the unlogged relations.
-pub(super) async fn write(config: &InstanceConfig, reader: &VolumeReader, has_unlogged: bool) -> io::Result<()> {
+/// `unlogged` is known if the instance's data directory has the rows of the unlogged relations.
+pub(super) async fn write(config: &InstanceConfig, reader: &VolumeReader, unlogged: Option<&Unlogged>) -> io::Result<()> {
     let ([old, _], needed) = (workspace::directories(config), needed_files(reader).await?);
     let has_contents =
         |key: RelationKey| key.tablespace == GLOBAL_TABLESPACE || needed.contains(&(key.database, key.relation));
@@ -40,10 +41,7 @@ pub(super) async fn write(config: &InstanceConfig, reader: &VolumeReader, has_un
                 .and_then(|()| symlink(&outside, &inside))
                 .map_err(at(&inside))?;
         }
-        if has_unlogged {
-            link_unlogged(config, &reader.catalog, &old)?;
-        }
-        Ok(())
+        unlogged.map_or(Ok(()), |unlogged| link_unlogged(config, &reader.catalog, &old, (unlogged, &has_contents)))
     })
 }
 
@@ -82,11 +80,16 @@ async fn needed_files(reader: &VolumeReader) -> io::Result<BTreeSet<(u32, u32)>>
     Ok(needed)
 }
 
-/// `pg_upgrade` reads the unlogged sequences, and links the other files into the new directory.
-fn link_unlogged(config: &InstanceConfig, catalog: &Catalog, old: &Path) -> io::Result<()> {
-    let first_files = BTreeSet::from_iter(
-        init_forks(catalog).map(|(relation, _)| pg_datadir::tablespaces::file(config.major, relation)),
-    );
+/// `pg_upgrade` reads the unlogged sequences, which therefore get decrypted copies. It links the other files into the new directory.
+fn link_unlogged(
+    config: &InstanceConfig,
+    catalog: &Catalog,
+    old: &Path,
+    (unlogged, is_read): (&Unlogged, &dyn Fn(RelationKey) -> bool),
+) -> io::Result<()> {
+    let file = |(relation, _)| (pg_datadir::tablespaces::file(config.major, relation), relation);
+    let relations = BTreeMap::from_iter(init_forks(catalog).map(file));
+    let first_files = BTreeSet::from_iter(relations.keys().cloned());
     let data = config.data_directory();
     for (name, _) in listing::files(&data, config.major)? {
         if fate::of(&name, &first_files) == Fate::StaysInOrder {
@@ -94,7 +97,11 @@ fn link_unlogged(config: &InstanceConfig, catalog: &Catalog, old: &Path) -> io::
             if first_files.contains(&name) {
                 fs::remove_file(&link).map_err(at(&link))?;
             }
-            fs::hard_link(data.join(&name), &link).map_err(at(&link))?;
+            match relations.get(&name).is_some_and(|relation| is_read(*relation)) {
+                true => unlogged_key::copy(&name, (&data, unlogged.key.as_ref()), (old, None)),
+                false => fs::hard_link(data.join(&name), &link),
+            }
+            .map_err(at(&link))?;
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The server's positioned reads and writes, with which it accesses relation files and WAL files.
+//! The server's reads and writes of files.
 //!
 //! Invariant: a page is read from a relation's file, or written to it, only if the storage manager has passed the call to md. Any other
 //! attempt fails, because the file of a permanent relation is empty and is lost with the instance.
@@ -14,19 +14,27 @@ use crate::binding::guarded;
 use crate::binding::pg_sys::WaitEventIO::{
     WAIT_EVENT_DATA_FILE_EXTEND, WAIT_EVENT_DATA_FILE_READ, WAIT_EVENT_DATA_FILE_WRITE,
 };
+use crate::replica::last_log_file;
 use crate::replication::stored_wal;
 use crate::server::{self_check, wait_events};
+use crate::storage::encrypted_files;
 use crate::version::current::MAJOR;
 use crate::version::md;
 use crate::version::smgr::COMPLETED_READ;
 use crate::wal::{recycling, walsender};
 
-/// Patches the imports that md uses in this major version. Runs in the postmaster.
+/// Patches the imports that this major version uses. Runs in the postmaster.
 pub fn install() {
     self_check::replace_import("pread", libc::pread as _, pread as _);
     self_check::replace_import("pwrite", libc::pwrite as _, pwrite as _);
+    self_check::replace_import("pwritev", libc::pwritev as _, pwritev as _);
+    self_check::replace_import("write", libc::write as _, write as _);
+    if encrypted_files::is_enabled() {
+        self_check::replace_import("read", libc::read as _, read as _);
+        self_check::replace_import("ftruncate", libc::ftruncate as _, ftruncate as _);
+        self_check::replace_import("close", libc::close as _, close as _);
+    }
     if Major::V16 <= MAJOR {
-        self_check::replace_import("pwritev", libc::pwritev as _, pwritev as _);
         self_check::replace_import("posix_fallocate", libc::posix_fallocate as _, posix_fallocate as _);
     }
     if Major::V17 <= MAJOR {
@@ -39,7 +47,8 @@ unsafe extern "C-unwind" fn pread(file: c_int, into: *mut c_void, bytes: usize, 
         return bytes.cast_signed();
     }
     // SAFETY: the server's own call.
-    let read = checked(file, || unsafe { libc::pread(file, into, bytes, offset) }).unwrap_or(-1);
+    let call = || unsafe { encrypted_files::pread(file, into, bytes, offset).unwrap_or_else(|| libc::pread(file, into, bytes, offset)) };
+    let read = checked(file, call).unwrap_or(-1);
     if read < 0 || !stored_wal::is_decoding(file) {
         return read;
     }
@@ -52,19 +61,55 @@ unsafe extern "C-unwind" fn pread(file: c_int, into: *mut c_void, bytes: usize, 
 
 unsafe extern "C" fn preadv(file: c_int, vector: *const iovec, count: c_int, offset: off_t) -> isize {
     // SAFETY: the server's own call. It uses `pread` for a vector of one element (`pg_preadv`).
-    checked(file, || unsafe { libc::preadv(file, vector, count, offset) }).unwrap_or(-1)
+    let call = || unsafe {
+        let read = |part: &iovec, offset| encrypted_files::pread(file, part.iov_base, part.iov_len, offset);
+        encrypted_files::vectored(file, (vector, count), offset, read).unwrap_or_else(|| libc::preadv(file, vector, count, offset))
+    };
+    checked(file, call).unwrap_or(-1)
 }
 
 unsafe extern "C" fn pwrite(file: c_int, from: *const c_void, bytes: usize, offset: off_t) -> isize {
     // SAFETY: the server's own call.
-    let written = checked(file, || unsafe { libc::pwrite(file, from, bytes, offset) }).unwrap_or(-1);
+    let call = || unsafe { encrypted_files::pwrite(file, from, bytes, offset).unwrap_or_else(|| libc::pwrite(file, from, bytes, offset)) };
+    let written = checked(file, call).unwrap_or(-1);
     recycling::after_write(written, offset);
     written
 }
 
 unsafe extern "C" fn pwritev(file: c_int, vector: *const iovec, count: c_int, offset: off_t) -> isize {
     // SAFETY: the server's own call.
-    checked(file, || unsafe { libc::pwritev(file, vector, count, offset) }).unwrap_or(-1)
+    let call = || unsafe {
+        let write = |part: &iovec, offset| encrypted_files::pwrite(file, part.iov_base, part.iov_len, offset);
+        encrypted_files::vectored(file, (vector, count), offset, write).unwrap_or_else(|| libc::pwritev(file, vector, count, offset))
+    };
+    checked(file, call).unwrap_or(-1)
+}
+
+unsafe extern "C" fn read(file: c_int, into: *mut c_void, bytes: usize) -> isize {
+    // SAFETY: the server's own call.
+    unsafe { encrypted_files::read(file, into, bytes).unwrap_or_else(|| libc::read(file, into, bytes)) }
+}
+
+/// Signal handlers call it too, for pipes.
+unsafe extern "C" fn write(file: c_int, from: *const c_void, bytes: usize) -> isize {
+    // SAFETY: the server's own call.
+    unsafe {
+        if last_log_file::skips_write(file, from, bytes) {
+            return bytes.cast_signed();
+        }
+        encrypted_files::write(file, from, bytes).unwrap_or_else(|| libc::write(file, from, bytes))
+    }
+}
+
+unsafe extern "C" fn ftruncate(file: c_int, length: off_t) -> c_int {
+    // SAFETY: the server's own call.
+    encrypted_files::ftruncate(file, length).unwrap_or_else(|| unsafe { libc::ftruncate(file, length) })
+}
+
+unsafe extern "C" fn close(file: c_int) -> c_int {
+    encrypted_files::forget(file);
+    // SAFETY: the server's own call.
+    unsafe { libc::close(file) }
 }
 
 unsafe extern "C" fn posix_fallocate(file: c_int, offset: off_t, bytes: off_t) -> c_int {

@@ -17,7 +17,6 @@ use std::os::unix::fs::MetadataExt;
 use units::Lsn;
 
 use crate::binding::pg_sys;
-use crate::server::self_check;
 
 thread_local! {
     /// The original, until the copy begins.
@@ -35,11 +34,14 @@ fn file_bytes() -> u64 {
 pub fn keep(timeline: u32, end: Lsn) {
     let (high, low) = (end.raw() >> 32, end.raw() as u32 as u64 / file_bytes());
     ORIGINAL.set(Some(format!("pg_wal/{timeline:08X}{high:08X}{low:08X}")));
-    self_check::replace_import("write", libc::write as _, write as _);
 }
 
-/// Signal handlers come here, too, but never with a whole page.
-unsafe extern "C" fn write(file: c_int, from: *const c_void, bytes: usize) -> isize {
+/// Whether the server's `write` is a part of that copy. Signal handlers come here, too, but never with a whole page.
+///
+/// # Safety
+/// As for `write`.
+#[inline]
+pub unsafe fn skips_write(file: c_int, from: *const c_void, bytes: usize) -> bool {
     if bytes == pg_sys::XLOG_BLCKSZ as usize {
         // SAFETY: the server's own arguments: an open file, and so many bytes.
         let (copy, page) = unsafe {
@@ -60,11 +62,10 @@ unsafe extern "C" fn write(file: c_int, from: *const c_void, bytes: usize) -> is
             && nameless == file
         {
             NAMELESS.set((file, left - bytes));
-            return bytes as isize;
+            return true;
         }
     }
-    // SAFETY: as above.
-    unsafe { libc::write(file, from, bytes) }
+    false
 }
 
 /// `false`: this is not the first page of a copy.

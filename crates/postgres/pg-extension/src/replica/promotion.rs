@@ -11,6 +11,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, io};
 
+use pg_local_files::LocalFile;
 use units::{Lsn, PAGE_BYTES, RelationKey, fork};
 use wire_format::broker::{ForkSize, READER_FILE, WITH_CACHE};
 
@@ -20,7 +21,7 @@ use crate::memory::cache_memory;
 use crate::replica::{first_logins, last_log_file};
 use crate::replication::takeover;
 use crate::server::{builtin_functions, errors, log_position};
-use crate::storage::{broker_client, storage_manager};
+use crate::storage::{broker_client, encrypted_files, storage_manager};
 use crate::version::relations;
 
 /// How the startup process takes the signal to promote.
@@ -141,6 +142,6 @@ fn reset_unlogged(init: ForkSize) -> io::Result<()> {
     storage_manager::read(handle, ForkNumber::INIT_FORKNUM, 0, &places);
     match fs::remove_file(format!("{path}_init")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => fs::write(path, pages.as_flattened()),
+        _ => encrypted_files::create(&path, LocalFile::at(&path))?.write_all(pages.as_flattened()),
     }
 }

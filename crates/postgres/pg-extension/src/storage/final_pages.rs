@@ -8,9 +8,10 @@
 //! stored there, or takes what was there away.
 
 use std::ffi::c_int;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, BufWriter, Write};
 
+use pg_local_files::LocalFile;
 use units::{PAGE_BYTES, PageKey, fork};
 use wire_format::final_pages::{FILE, encode};
 
@@ -18,7 +19,7 @@ use crate::binding::pg_guard;
 use crate::binding::pg_sys::{self, Datum};
 use crate::memory::shared_memory;
 use crate::server::errors;
-use crate::storage::overlay;
+use crate::storage::{encrypted_files, overlay};
 use crate::storage::overlay_partition::Keep;
 use crate::storage::page::{self, PageBytes};
 
@@ -66,7 +67,7 @@ unsafe extern "C-unwind" fn write(exit_code: c_int, _argument: Datum) {
 }
 
 fn write_file() -> io::Result<()> {
-    let mut file = BufWriter::new(File::create(NEXT)?);
+    let mut file = BufWriter::new(encrypted_files::create(NEXT, Some(LocalFile::disposable(FILE)))?);
     let mut page: PageBytes = [0; PAGE_BYTES];
     for (key, keep) in overlay::list(may_be_one) {
         if overlay::read(&key, &mut page) && is_one(&key, &keep, &page) {

@@ -36,6 +36,7 @@ pub(in crate::engines) fn config<S>(cluster: &Cluster, config: InstanceConfig, s
         autoscales: Arc::new(autoscales),
         settings: source(&config, cluster.has_several_writers()),
         memory: memory(&config),
+        local_encryption: config.local_encryption,
         name: config.name,
         directory: config.directory,
         listen_address: config.listen_address,
