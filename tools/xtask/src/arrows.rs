@@ -372,7 +372,7 @@ pub const SHELLS: &[(&str, &[&str])] = &[
     ),
     (
         "backup-service",
-        &["control-api", "cluster-records", "daemon-clients", "cluster-config"],
+        &["page-store", "control-api", "cluster-records", "daemon-clients", "cluster-config"],
     ),
     (
         "gateway",

@@ -9,7 +9,7 @@ use encryption::{DataKey, KeyId, Purpose};
 use object_store::Store;
 use units::GroupId;
 use wire_format::codec::{Reader, Writer};
-use wire_format::versions::{Origin, Outline};
+use wire_format::versions::{BlockName, Origin, Outline};
 use wire_format::{CodecError, Element};
 
 use crate::envelope::{self, ENCRYPTED_FORMAT_VERSION, Object};
@@ -61,6 +61,23 @@ pub fn read_outlines(
         },
     )
     .map_err(|error| malformed(name, &error))
+}
+
+/// These consecutive blocks, which begin at `origin`, checked and decrypted.
+pub fn read_blocks(store: &dyn Store, origin: Origin, blocks: &[BlockName], keys: &[DataKey]) -> Result<Vec<Bytes>, ArchiveError> {
+    let mut content = read_range(store, origin, blocks.iter().map(|block| u64::from(block.bytes)).sum())?;
+    let next = |block: &BlockName| {
+        let stored = content.split_to(content.len().min(block.bytes as usize));
+        if crc32c::crc32c(&stored) != block.checksum {
+            return Err(changed(origin));
+        }
+        let Some(key) = encryption::key_of(&stored) else {
+            return Ok(stored);
+        };
+        let decrypted = keys::find(keys, key)?.decrypt(Purpose::Block, &block.first_key, &stored);
+        decrypted.map(Bytes::from).map_err(|_| changed(origin))
+    };
+    blocks.iter().map(next).collect()
 }
 
 /// The settings in the content of this object.
@@ -224,14 +241,14 @@ pub(crate) fn reencrypt(
     write_parts(to, numbers, &Parts { parts }, Some(keys))
 }
 
-/// What an earlier [`reencrypt`] of `original` has returned. The object that it wrote is read and authenticated.
+/// The reference to an encrypted object that an earlier attempt has written. The object is read and authenticated.
 pub(crate) fn recover_reference(
-    original: &ObjectName,
+    has_parts: bool,
     (store, (manifest, random), keys): (&dyn Store, (u64, u64), &Keys),
 ) -> Result<ObjectName, ArchiveError> {
     let content = objects::present(store, &ObjectName::text_of(manifest, random))?;
     let name = with_key(objects::reference((manifest, random), &content), Some(keys.active()));
-    if original.head.is_none() {
+    if !has_parts {
         return decode_settings(&name, content, &keys.all).map(|_| name);
     }
     let parts = decode_parts(&name, content.clone(), &keys.all)?;

@@ -89,9 +89,6 @@ pub enum ArchiveError {
     /// Re-encryption has replaced the objects that were being read.
     #[error("the backup was re-encrypted with a new key in the meantime")]
     Reencrypted,
-    /// The repository is encrypted, but re-encryption has not reached all of this snapshot.
-    #[error("the snapshot {0} is not completely encrypted yet")]
-    NotYetEncrypted(String),
 }
 
 impl ArchiveError {
@@ -108,21 +105,6 @@ impl ArchiveError {
                 "`borealis encryption` shows the state of the cluster's keys"
             }
             ArchiveError::Reencrypted => "run the command again",
-            ArchiveError::NotYetEncrypted(_) => {
-                "wait until `borealis encryption` shows that it is complete, or copy the snapshot with --key"
-            }
-            ArchiveError::Foreign => "name an empty prefix or folder",
-            ArchiveError::Overwrites => "use a server that supports conditional writes, or a folder",
-            ArchiveError::Overtaken { .. } => "the upload starts again; a larger --backlog gives it more time",
-            ArchiveError::Empty => "check the URL; `borealis backup` shows the progress of the first base backup",
-            ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) | ArchiveError::GivenUp => {
-                "name a restorable time, or omit --at for the newest state"
-            }
-            ArchiveError::Unlisted(_) => "try again, or restore with --fetch-first",
-            ArchiveError::NoSnapshot(_) => "`borealis snapshot list` shows them",
-            ArchiveError::SnapshotExists(_) => "choose another name",
-            ArchiveError::TooManySnapshots(_) => "`borealis snapshot remove NAME` removes one",
-            ArchiveError::NoLinks => "`borealis snapshot copy` puts the snapshot into a bucket, or into another folder",
         }
     }
 }

@@ -8,7 +8,7 @@
 //! - An object goes only after a manifest that does without it is there, and while no restore has a [`Lease`].
 //! - A time or a snapshot that depends on known [`Damage`] is not reported as restorable.
 //! - What the archive has is decided by paths and positions alone, never by a volume's identity.
-//! - Checking, pruning and copying need no key, so a missing key is never taken for damage.
+//! - Checking and pruning need no key, so a missing key is never taken for damage.
 //! - No clock, socket, file or random number but those of the store, the [`Source`] and its [`Keys`].
 
 mod ancestry;
@@ -30,6 +30,7 @@ mod objects;
 mod ownership;
 mod parts;
 mod plan;
+mod plan_writer;
 mod pruning;
 mod replacements;
 mod scan;
@@ -44,7 +45,7 @@ pub use archiver::{Archiver, EncryptionProgress, Progress, Task};
 pub use catalog::{Catalog, Span};
 pub use check::Scope;
 pub use coalescing::Coalescer;
-pub use contents::{decode_parts, decode_settings, read_outlines, read_parts, read_settings};
+pub use contents::{decode_parts, decode_settings, read_blocks, read_outlines, read_parts, read_settings};
 pub use damage::{Damage, Fault, Rollback};
 pub use envelope::{ENCRYPTED_FORMAT_VERSION, FORMAT_VERSION, Object};
 pub use error::ArchiveError;
@@ -56,13 +57,11 @@ pub use objects::{changed, is_made, read, read_each, read_range};
 pub use ownership::Ownership;
 pub use parts::{Head, Part, Parts};
 pub use plan::Wanted;
+pub use plan_writer::PlanWriter;
 pub use pruning::{Pruned, prune};
 pub use replacements::Replacements;
 pub use scan::Scan;
-pub use snapshots::{
-    SNAPSHOTS_MAX, copy_snapshot, open_share, reencrypt_snapshot, require_destination, require_room, share_snapshot,
-    transferable_snapshot,
-};
+pub use snapshots::{SNAPSHOTS_MAX, copy_snapshot, open_share, require_destination, require_room, share_plan};
 pub use source::{Left, Look, Source};
 pub use sweep::Obstacle;
 pub use verify::{Verification, probe, require_own, verify};

@@ -18,6 +18,11 @@ pub(crate) fn digest(content: &[u8]) -> [u8; 32] {
     Sha256::digest(content).into()
 }
 
+/// A number for an object's name that follows from these bytes.
+pub(crate) fn number_of(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(*digest(bytes).first_chunk().expect("a digest has 32 bytes"))
+}
+
 /// The reference to an object with these numbers and this content.
 pub(crate) fn reference((manifest, random): (u64, u64), content: &[u8]) -> ObjectName {
     ObjectName {

@@ -1,19 +1,15 @@
 //! Snapshots on their way to other stores and other people.
 
-use std::collections::BTreeSet;
-
-use encryption::DataKey;
 use object_store::{Links, Patience, Patient, Route, Store};
 
 use crate::catalog::Catalog;
-use crate::contents;
 use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::expiring::{self, SHARES};
-use crate::format::{Manifest, ObjectName, Plan, Share, Snapshot};
+use crate::format::{Manifest, Plan, Share, Snapshot};
 use crate::keys::{Keys, WrappedKeys};
-use crate::objects::{self, damaged, decode, is_made, present, read_each};
-use crate::replacements::Replacements;
+use crate::objects::{self, damaged, decode, is_made, present};
+use crate::plan_writer::{COPY_NUMBER, PlanWriter};
 
 /// Snapshots of one archive: every manifest names all of them.
 pub const SNAPSHOTS_MAX: usize = 256;
@@ -46,111 +42,24 @@ pub fn require_destination(catalog: &Catalog, snapshot: &Snapshot) -> Result<(),
     }
 }
 
-/// The snapshot, unless passing it on would disclose unencrypted data of an encrypted cluster.
-pub fn transferable_snapshot<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Snapshot, ArchiveError> {
-    let snapshot = catalog.snapshot(name)?;
-    match catalog.active_key().is_some() && snapshot.keys.contains(&None) {
-        true => Err(ArchiveError::NotYetEncrypted(name.to_owned())),
-        false => Ok(snapshot),
-    }
-}
-
-/// Copies a snapshot and its key envelopes unchanged into a store that is empty or has only such copies, and tells the bytes that
-/// are there. Objects that an earlier attempt or another snapshot brought are compared, not sent again.
-pub fn copy_snapshot(
-    from: &dyn Store,
-    name: &str,
-    to: &dyn Store,
-    tell: &mut dyn FnMut(u64),
-) -> Result<(), ArchiveError> {
-    loop {
-        let source = Catalog::load(from)?;
-        let snapshot = transferable_snapshot(&source, name)?;
-        match copy_objects(from, snapshot, &source.envelopes_for(snapshot.keys.clone()), to, tell) {
-            Err(ArchiveError::Missing(_)) if was_reencrypted(from, snapshot)? => {}
-            copied => return copied,
-        }
-    }
-}
-
-fn was_reencrypted(store: &dyn Store, snapshot: &Snapshot) -> Result<bool, ArchiveError> {
-    let catalog = Catalog::load(store)?;
-    Ok(catalog
-        .snapshot(&snapshot.name)
-        .is_ok_and(|now| now.at_us == snapshot.at_us && now.plan != snapshot.plan))
-}
-
-fn copy_objects(
-    from: &dyn Store,
+/// Adds a copy of a snapshot to a store that is empty or has only such copies. `write` provides its contents, which are encrypted with
+/// `keys`. A repeated call with the same keys resumes the copy.
+pub fn copy_snapshot<E: From<ArchiveError>>(
     snapshot: &Snapshot,
-    envelopes: &[WrappedKeys],
-    to: &dyn Store,
-    tell: &mut dyn FnMut(u64),
-) -> Result<(), ArchiveError> {
-    let plan: Plan = objects::read(from, &snapshot.plan)?;
-    let (mut catalog, is_listed) = begin_copy(to, snapshot, envelopes, |copy| copy == snapshot)?;
-    let there: BTreeSet<String> = to.list(ObjectName::FOLDER)?.into_iter().collect();
-    let copy = |name: &ObjectName| match there.contains(&name.text()) {
-        true => objects::content(to, name).map(drop),
-        false => objects::write(to, (name.manifest, name.random), &objects::content(from, name)?).map(drop),
-    };
-    let (names, mut bytes): (Vec<ObjectName>, u64) = (plan.objects().chain([&snapshot.plan]).cloned().collect(), 0);
-    for (name, copied) in read_each(&names, copy) {
-        copied?;
-        bytes = name.bytes.saturating_add(bytes);
-        tell(bytes);
+    (to, keys): (&dyn Store, Option<&Keys>),
+    write: impl FnOnce(PlanWriter<'_>) -> Result<Plan, E>,
+) -> Result<Snapshot, E> {
+    let is_same = |copy: &Snapshot| copy.plan.manifest == COPY_NUMBER && copy.keys == [keys.map(Keys::active)].into();
+    let envelopes = Vec::from_iter(keys.map(|keys| keys.envelope.clone()));
+    let (mut catalog, is_listed) = begin_copy(to, snapshot, &envelopes, is_same)?;
+    if !is_listed {
+        let plan = write(PlanWriter::of_copy(to, keys)?)?;
+        let content = plan.encode();
+        let object = objects::write(to, (COPY_NUMBER, objects::number_of(&content)), &content)?;
+        let copy = Snapshot::of(&snapshot.name, snapshot.at_us, &plan, object);
+        add(to, &mut catalog, Some(copy), Vec::new())?;
     }
-    match is_listed {
-        true => Ok(()),
-        false => add(to, &mut catalog, Some(snapshot.clone()), Vec::new()),
-    }
-}
-
-/// Like [`copy_snapshot`], but reads the snapshot's plan with the `readable` keys and writes it with `keys`. The destination gets
-/// no key of the source. A repeated call with the same keys resumes the copy.
-pub fn reencrypt_snapshot(
-    (from, readable): (&dyn Store, &[DataKey]),
-    (snapshot, mut plan): (&Snapshot, Plan),
-    (to, keys): (&dyn Store, &Keys),
-    tell: &mut dyn FnMut(u64),
-) -> Result<(), ArchiveError> {
-    let is_same = |copy: &Snapshot| copy.keys == [Some(keys.active())].into();
-    let (mut catalog, is_listed) = begin_copy(to, snapshot, std::slice::from_ref(&keys.envelope), is_same)?;
-    if is_listed {
-        return Ok(());
-    }
-    let derived = |from: &[u8]| {
-        let digest = objects::digest(&[&keys.active().bytes(), from].concat());
-        u64::from_le_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
-    };
-    let there: BTreeSet<String> = to.list(ObjectName::FOLDER)?.into_iter().collect();
-    let (names, replacements) = (Vec::from_iter(plan.objects().cloned()), Replacements::of(&plan));
-    let copy = |name: &ObjectName| {
-        let random = derived(&name.identity().to_le_bytes());
-        let target = (to, (name.manifest, random), keys);
-        if there.contains(&ObjectName::text_of(name.manifest, random)) {
-            return contents::recover_reference(name, target);
-        }
-        match replacements.read(from, name, |name| contents::reencrypt((from, name, readable), target)) {
-            // An earlier attempt has written the object with other salts, and the listing did not have it yet.
-            Err(error @ ArchiveError::Damaged { .. }) => contents::recover_reference(name, target).or(Err(error)),
-            copied => copied,
-        }
-    };
-    let mut bytes = 0;
-    for (reference, (name, copied)) in plan.objects_mut().zip(read_each(&names, copy)) {
-        *reference = copied?;
-        bytes = name.bytes.saturating_add(bytes);
-        tell(bytes);
-    }
-    let content = plan.encode();
-    let object = objects::write(to, (snapshot.plan.manifest, derived(&content)), &content)?;
-    add(
-        to,
-        &mut catalog,
-        Some(Snapshot::of(&snapshot.name, snapshot.at_us, &plan, object)),
-        Vec::new(),
-    )
+    Ok(catalog.snapshot(&snapshot.name)?.clone())
 }
 
 /// Stores the envelopes. Returns the destination's catalog, and whether it has the copy already.
@@ -192,30 +101,22 @@ fn add(
     Ok(())
 }
 
-/// One URL that gives a snapshot to anybody for so many seconds from `now_seconds` on. An encrypted one also needs its master key.
-pub fn share_snapshot(
-    store: &dyn Store,
-    snapshot: &str,
-    (now_seconds, seconds): (u64, u64),
-    random: u64,
-) -> Result<String, ArchiveError> {
-    let catalog = Catalog::load(store)?;
-    let snapshot = transferable_snapshot(&catalog, snapshot)?;
+/// One URL that gives a plan's objects to anybody for so many seconds from `now_seconds` on. Encrypted ones also need their master key.
+pub fn share_plan(store: &dyn Store, plan: Plan, (now_seconds, seconds): (u64, u64), random: u64) -> Result<String, ArchiveError> {
     let name = expiring::name(SHARES, now_seconds + seconds, random);
     let link = store.link(&name, seconds).ok_or(ArchiveError::NoLinks)?;
-    let plan: Plan = objects::read(store, &snapshot.plan)?;
     let links: Option<Vec<String>> = plan.objects().map(|name| store.link(&name.text(), seconds)).collect();
     let links = links.ok_or(ArchiveError::NoLinks)?;
-    let envelopes = catalog.envelopes_for(plan.keys());
-    if !is_made(store, &name, &Share { plan, links, envelopes }.encode())? {
-        return Err(damaged(&name, "it has other content than was written"));
-    }
-    // A sweep that has not seen the share may be deleting the replaced objects.
-    if was_reencrypted(store, snapshot)? {
-        store.remove(&name)?;
+    let catalog = Catalog::load(store)?;
+    // A rotation that has begun since the objects were written might complete without waiting for this share.
+    if !catalog.manifest.is_of_copies && plan.keys() != [catalog.active_key()].into() {
         return Err(ArchiveError::Reencrypted);
     }
-    Ok(link)
+    let envelopes = catalog.envelopes_for(plan.keys());
+    match is_made(store, &name, &Share { plan, links, envelopes }.encode())? {
+        true => Ok(link),
+        false => Err(damaged(&name, "it has other content than was written")),
+    }
 }
 
 /// The share behind such a URL, and a store that has its objects.

@@ -42,6 +42,7 @@ pub mod capacity;
 pub mod catalog;
 pub mod config;
 mod copies;
+pub mod copy_rules;
 mod cpu_idle;
 pub mod creation;
 pub mod database;

@@ -1,7 +1,7 @@
 //! Converts between key envelopes and the form in which a backup repository stores them.
 
 use anyhow::Result;
-use archive::{Catalog, Keys, Snapshot, WrappedKeys};
+use archive::{Catalog, Keys, KeysInUse, WrappedKeys};
 use control_api::error;
 use encryption::KeySet;
 use key_service::{KeyEnvelope, MasterKey};
@@ -20,10 +20,10 @@ pub fn decode(wrapped: &WrappedKeys) -> Result<KeyEnvelope> {
     Ok(KeyEnvelope::decode(&wrapped.content).map_err(|why| error!(Unsupported, "{why}"; "{}", why.hint))?)
 }
 
-/// The master key that a restore of the snapshot needs, if any.
-pub fn master_key(catalog: &Catalog, snapshot: &Snapshot) -> Result<Option<MasterKey>> {
+/// The master key that a restore of objects with these keys needs, if any.
+pub fn master_key(catalog: &Catalog, keys: &KeysInUse) -> Result<Option<MasterKey>> {
     let envelope = catalog
-        .envelopes_for(snapshot.keys.clone())
+        .envelopes_for(keys.clone())
         .first()
         .map(decode)
         .transpose()?;

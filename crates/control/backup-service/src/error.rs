@@ -29,7 +29,6 @@ pub fn error_code(error: &ArchiveError) -> ErrorCode {
         ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) | ArchiveError::GivenUp => ErrorCode::NotRestorable,
         ArchiveError::KeysUnavailable(_) | ArchiveError::MissingKey(_) => ErrorCode::Unavailable,
         ArchiveError::Reencrypted => ErrorCode::NotRestorable,
-        ArchiveError::NotYetEncrypted(_) => ErrorCode::InvalidState,
         ArchiveError::TooManySnapshots(_) => ErrorCode::LimitExceeded,
     }
 }

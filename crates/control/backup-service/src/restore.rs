@@ -75,11 +75,7 @@ impl VolumeRestore {
 
     /// The engine that wrote the backup.
     pub fn series(&self) -> Result<Series> {
-        let engine = &self.plan.shape.engine;
-        Series::of_id(engine).with_context(|| {
-            let (name, version) = (engine.name(), engine.major_version());
-            error!(Unsupported, "the backup was made by {name} {version}"; "use the build that wrote it")
-        })
+        series_of(&self.plan)
     }
 
     /// Whether it has objects that are worth leaving in the archive.
@@ -194,6 +190,14 @@ impl VolumeRestore {
         let placed = transfer::with_groups(like, shape.groups_count as usize, &nodes(layout).await?);
         Ok(placed.map_err(|why| error!(LimitExceeded, "{why}"; "`borealis storage list` shows them"))?)
     }
+}
+
+pub(crate) fn series_of(plan: &Plan) -> Result<Series> {
+    let engine = &plan.shape.engine;
+    Series::of_id(engine).with_context(|| {
+        let (name, version) = (engine.name(), engine.major_version());
+        error!(Unsupported, "the backup was made by {name} {version}"; "use the build that wrote it")
+    })
 }
 
 /// The objects of a plan that are worth leaving in the archive, by their names.

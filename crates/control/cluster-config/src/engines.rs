@@ -5,7 +5,7 @@ mod mysql;
 mod option_files;
 pub mod postgresql;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -16,7 +16,9 @@ use anyhow::{Context, Result};
 use cluster_records::engine_name::{EngineName, MariadbMajor, Series};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
+use bytes::Bytes;
 use compute::InstanceError;
+use compute::copy_rules::CopyRules;
 use compute_postgresql::config::InstanceConfig;
 use control_api::audit::SqlClass;
 use control_api::fail;
@@ -101,6 +103,9 @@ pub trait Engine: Sync {
 
     /// A writer epoch that begins at `cut` needs the log above this.
     fn log_needed_from(&self, cut: Lsn) -> Lsn;
+
+    /// What a copied snapshot leaves out of a volume whose catalog has these values.
+    fn copy_rules(&self, values: &BTreeMap<String, Bytes>) -> Result<CopyRules>;
 
     /// An instance of the cluster, until `stop` says so.
     fn run(

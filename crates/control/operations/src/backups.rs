@@ -7,6 +7,7 @@ mod listing;
 mod pruning;
 mod psql;
 mod repository;
+mod snapshot_copies;
 mod snapshots;
 mod table_export;
 mod temporary_cluster;

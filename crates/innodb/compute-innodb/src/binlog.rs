@@ -6,6 +6,8 @@
 //!
 //! Source: log_event.h, slave.cc (`queue_event`) of MariaDB 10.11, and MySQL's manual of its binlog events.
 
+pub(crate) mod redaction;
+
 use std::ops::Range;
 
 use crate::config::GROUP_BYTES_MAX;
@@ -218,9 +220,13 @@ impl OpenGroup {
 
 /// The text of a query event, in lower case.
 fn statement(event: &[u8]) -> Option<String> {
-    let (&[.., database_bytes, _, _, low, high], rest) = event.get(HEADER_BYTES..)?.split_first_chunk::<13>()?;
-    let text = rest.get(usize::from(u16::from_le_bytes([low, high])) + usize::from(database_bytes) + 1..)?;
-    Some(String::from_utf8_lossy(text).to_ascii_lowercase())
+    Some(String::from_utf8_lossy(event.get(statement_at(event)?..)?).to_ascii_lowercase())
+}
+
+/// Where that text begins.
+fn statement_at(event: &[u8]) -> Option<usize> {
+    let fixed @ &[.., database_bytes, _, _, low, high] = event.get(HEADER_BYTES..)?.first_chunk::<13>()?;
+    Some(HEADER_BYTES + fixed.len() + usize::from(u16::from_le_bytes([low, high])) + usize::from(database_bytes) + 1)
 }
 
 #[cfg(test)]

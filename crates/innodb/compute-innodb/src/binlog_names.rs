@@ -15,19 +15,18 @@ const NUMBERING_START_SECONDS: u64 = 1_735_689_600;
 /// The servers' numbers end at 2^31. One near that comes from a reset to such a number, and a backtrack has to be able to undo it.
 const CONTINUED_NUMBER_MAX: u32 = 2_000_000_000;
 
+/// The number of a binlog or a relay log, if this path is like theirs.
+pub(crate) fn file_number(path: &[u8]) -> Option<u32> {
+    let (name, number) = str::from_utf8(path).ok()?.rsplit_once('.')?;
+    number.parse().ok().filter(|_| !name.contains('/') && name != "aria_log")
+}
+
 /// The highest number that a binlog file has had.
 pub fn last_binlog_number(directory: &Directory, first_start: Option<FirstStart>) -> u32 {
-    let number = |path: &[u8]| {
-        let (name, number) = str::from_utf8(path).ok()?.rsplit_once('.')?;
-        number
-            .parse()
-            .ok()
-            .filter(|_| !name.contains('/') && name != "aria_log")
-    };
     let abandoned = first_start.and_then(|first_start| first_start.identifier_counter);
     directory
         .below(b"")
-        .filter_map(|(path, _)| number(path))
+        .filter_map(|(path, _)| file_number(path))
         .chain(abandoned)
         .filter(|number| *number <= CONTINUED_NUMBER_MAX)
         .max()

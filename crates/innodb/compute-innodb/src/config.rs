@@ -31,6 +31,9 @@ pub const BINLOG_RETENTION: Duration = Duration::from_secs(10);
 /// Raises the event for rows that differ from the writer's. It takes the reason, and does not block.
 pub type ReportDifference = Arc<dyn Fn(&str) + Send + Sync>;
 
+/// Takes a path in the cluster's directory and its content. A file that exists stays as it is.
+pub type CreateSecret = Arc<dyn Fn(&str, &[u8]) -> io::Result<()> + Send + Sync>;
+
 /// What follows from the cluster's directory.
 #[derive(Clone)]
 pub struct Config<S> {
@@ -50,6 +53,8 @@ pub struct Config<S> {
     pub report_difference: ReportDifference,
     /// Whether the server's local files are encrypted.
     pub local_encryption: LocalEncryption,
+    /// Stores a secret of the cluster for all hosts.
+    pub create_secret: CreateSecret,
     /// Where the server listens: a loopback address,
     pub listen_address: String,
     /// and a port.

@@ -22,6 +22,7 @@ mod binlog_state;
 pub mod changed_pages;
 pub mod changes;
 pub mod config;
+pub mod copy_rules;
 pub mod directory;
 pub mod flush;
 pub mod import;

@@ -39,6 +39,8 @@ impl Setup {
     pub const VARIABLE: &str = "BOREALIS_INSTANCE";
     /// Its value for a run that only checks or describes settings.
     pub const TRIAL: &str = "trial";
+    /// Its value for a run of MySQL that only prints a new RSA key pair.
+    pub const RSA_KEYS: &str = "rsa-keys";
     /// The variable with the key of the local files, in an encrypted cluster.
     pub const KEY_VARIABLE: &str = "BOREALIS_LOCAL_KEY";
 

@@ -47,6 +47,7 @@ use crate::flush::MysqlFlushes;
 use crate::maintenance::{activity, live_settings};
 use crate::replica::{self, MysqlReplica};
 use crate::server::Running;
+use crate::rsa_keys;
 use crate::settings::{OWNED, Settings};
 use crate::{import, metadata, server_log};
 
@@ -169,6 +170,7 @@ impl MySql {
             .arg(format!("--bind-address={}", config.listen_address))
             .arg(format!("--port={}", config.port))
             .args(options::arguments(OWNED))
+            .args(rsa_keys::arguments(config, settings)?)
             .args(binlog.map_or_else(|| vec![settings.binlog_argument()], |binlog| binlog.arguments.clone()))
             // The upkeep turns it on once it has applied the stored retention period.
             .arg("--binlog-expire-logs-auto-purge=OFF")
@@ -310,11 +312,17 @@ impl Database for MySql {
         );
         (make_file(&init_file).and_then(|mut file| file.write_all(statements.as_bytes()))).map_err(failed)?;
         command.arg(path_argument("init-file", &init_file)).envs(restored.local.key_variable());
+        let old_keys = rsa_keys::files_in_old_volumes().map(str::as_bytes);
+        let old_keys = Vec::from_iter(old_keys.filter(|path| restored.directory.borrow().find(path).is_some()));
         let builder = FlushBuilder::new((restored.directory, catalog), restored.ends);
         let mut flushes = MysqlFlushes::new(builder, &restored.metadata, restored.binlog.map(|binlog| binlog.name));
         if restored.reset.is_some() {
             let removed = flushes.push(Change::Removed { path: UUID_FILE });
             removed.map_err(|error| broken("renew the server's UUID", &error))?;
+        }
+        for path in old_keys {
+            let removed = flushes.push(Change::Removed { path });
+            removed.map_err(|error| broken("remove the keys from the volume", &error))?;
         }
         let library = self
             .serve_library(flushes, restored.local, source, None)

@@ -12,7 +12,7 @@ use innodb_messages::accounts::ADMINISTRATOR;
 use crate::accounts::superuser;
 use crate::config::{self, Config};
 use crate::maintenance::procedures;
-use crate::time_zones;
+use crate::{rsa_keys, time_zones};
 
 /// Nothing of that run has to outlive a power cut.
 const ARGUMENTS: [&str; 8] = [
@@ -57,6 +57,7 @@ fn make(config: &Config, scratch: &Path) -> io::Result<()> {
     let fixed = (settings.options.lines()).filter(|line| line.replace('-', "_").contains(FIXED_AT_CREATION));
     let output = server_user::command(&config.server.mysqld)
         .args(ARGUMENTS)
+        .args(rsa_keys::NO_GENERATION)
         .args(fixed)
         .arg(path_argument("datadir", &scratch.join(DATA)))
         .arg(path_argument("init-file", &statements))

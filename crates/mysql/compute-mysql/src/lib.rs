@@ -22,6 +22,7 @@ pub mod maintenance;
 mod metadata;
 pub mod programs;
 mod replica;
+pub mod rsa_keys;
 mod server;
 mod server_log;
 pub mod settings;

@@ -33,6 +33,7 @@ mod names;
 mod plugins;
 mod refusals;
 mod replication;
+mod rsa_keys;
 mod server;
 mod server_bugs;
 mod session_state;
@@ -61,6 +62,7 @@ extern "C" fn begin() {
         // SAFETY: the process has one thread yet.
         Some(setup) => install(&setup).map(|()| unsafe { setup::begin(setup) }),
         None if variable == Setup::TRIAL => descriptions::install(),
+        None if variable == Setup::RSA_KEYS => rsa_keys::print_and_exit(),
         // In any other program every call is passed on.
         None => Ok(()),
     };

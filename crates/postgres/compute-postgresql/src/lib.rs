@@ -74,6 +74,7 @@ mod wal_padding;
 mod wal_reader;
 
 pub use inheritance::note_orderly_end;
+pub use log_end::copy_rules;
 pub use server::log_needed_from;
 
 use std::net::SocketAddr;

@@ -3,8 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use compute::copy_rules::CopyRules;
 use compute::log::{LogError, LogReader, parts_of_others};
 use pg_datadir::ControlFile;
+use pg_datadir::blob::IMPORTED_LOG_END;
 use pg_wal::{Marks, WAL_PAGE_BYTES};
 use units::{GroupId, Lsn};
 use wire_format::Item;
@@ -14,6 +16,14 @@ use crate::last_page::{ImportedPage, LastPage, LogFacts};
 
 /// Bytes asked for at once.
 const BYTES_AT_ONCE: u32 = 64 << 10;
+
+/// A copied snapshot has no WAL, so it also does without the last page of an imported one.
+pub fn copy_rules() -> CopyRules {
+    CopyRules {
+        omitted_values: &[IMPORTED_LOG_END],
+        ..CopyRules::default()
+    }
+}
 
 /// The page on which the log ends, up to the end: of the records of every group that has one of them. The floor never passes
 /// its beginning.
@@ -35,8 +45,8 @@ pub(crate) async fn last_page(
         Err(error) => error.to_string(),
     };
     page.bytes(imported.as_ref()).unwrap_or_else(|| {
-        // PostgreSQL goes on behind the page in any case: a group whose copies are all away must not keep the volume closed.
-        tracing::warn!(end = %marks.end, %why, "log.end: what stands on the last page is not to be had");
+        // PostgreSQL continues after these records in any case. A copied snapshot lacks them, and their group may be unavailable.
+        tracing::info!(end = %marks.end, %why, "log.end: the earlier records of the last WAL page are not restored");
         page.unknown()
     })
 }

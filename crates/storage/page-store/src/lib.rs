@@ -94,7 +94,7 @@ pub use repair::Repair;
 pub use scrub::Scrubbed;
 pub use store::{FlushedHeader, PageStore, StoreStatus};
 pub use upkeep::{Amid, Progress};
-pub use versions::image_versions;
+pub use versions::{Failure, LiveCut, LiveGroup, LivePage, LivePass, ReadBlocks, image_versions};
 
 #[cfg(test)]
 mod tests;

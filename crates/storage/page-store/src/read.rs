@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use engine::EngineError;
+use engine::{Engine, EngineError};
 use timeline::Path;
 use units::{ForkKey, Lsn, PageKey, Position, SegmentId};
 use wire_format::SentPage;
@@ -19,7 +19,7 @@ use crate::segment_store::SegmentStore;
 
 /// Truncations of one fork: each with the first block that is gone.
 #[derive(Default)]
-pub(crate) struct Truncations(Vec<(Position, u32)>);
+pub(crate) struct Truncations(pub(crate) Vec<(Position, u32)>);
 
 impl Truncations {
     /// The last one that takes this block: older versions of the page do not count.
@@ -234,7 +234,7 @@ impl Reading<'_> {
                     },
                 ] if image.len() == segment.page_bytes => image,
                 chain => {
-                    materialise(segment, key, None, chain, &mut buffer)?;
+                    materialise((&*segment.engine, segment.page_bytes), key, None, chain, &mut buffer)?;
                     &buffer
                 }
             };
@@ -293,7 +293,7 @@ impl Reading<'_> {
             return Ok((start.clone(), None));
         }
         let mut page = Vec::new();
-        materialise(segment, key, start, chain, &mut page)?;
+        materialise((&*segment.engine, segment.page_bytes), key, start, chain, &mut page)?;
         Ok((sent_page(page), chain.last().map(|newest| newest.position)))
     }
 
@@ -328,8 +328,8 @@ pub(crate) fn sent_page(page: Vec<u8>) -> SentPage {
 
 /// Replaces `page` with the result of these versions, oldest first, of which only the oldest may be an image. Without one, or a start,
 /// it begins with zeros.
-fn materialise(
-    segment: &SegmentStore,
+pub(crate) fn materialise(
+    (engine, page_bytes): (&dyn Engine, usize),
     key: PageKey,
     start: Option<&SentPage>,
     versions: &[Version],
@@ -339,15 +339,15 @@ fn materialise(
     match (versions.first().map(|oldest| &oldest.value), start) {
         (Some(Value::Image(image)), _) => page.extend_from_slice(image),
         (_, Some(start)) => page.extend_from_slice(start),
-        (_, None) => page.resize(segment.page_bytes, 0),
+        (_, None) => page.resize(page_bytes, 0),
     }
     for Version { position, value } in versions {
-        if page.len() != segment.page_bytes {
+        if page.len() != page_bytes {
             let (end, what) = (position.lsn, format!("an image of {} bytes", page.len()));
             return Err(EngineError::Malformed { end, what }.into());
         }
         if let Value::Delta { record, .. } = value {
-            segment.engine.apply(record, position.lsn, key, page)?;
+            engine.apply(record, position.lsn, key, page)?;
         }
     }
     Ok(())

@@ -9,9 +9,11 @@
 //! versions may be materialized up to a higher floor; the answers name both, and the asker relies on the lowest position and the
 //! highest floor of all.
 
+mod archived_runs;
 mod cut;
 mod export;
 mod images;
+mod live;
 mod one_key;
 mod runs;
 
@@ -25,7 +27,9 @@ use crate::key::Key;
 use crate::segment_store::SegmentStore;
 use crate::store::PageStore;
 use cut::Cut;
+pub use archived_runs::{Failure, ReadBlocks};
 pub use images::image_versions;
+pub use live::{LiveCut, LiveGroup, LivePage, LivePass};
 use runs::{Runs, Wanted};
 
 /// Bytes of blocks in one answer, at most, and what they exceed it by: it has to fit a frame.

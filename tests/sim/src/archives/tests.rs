@@ -7,10 +7,25 @@ mod reencryption;
 
 use archive::*;
 use bytes::Bytes;
+use encryption::DataKey;
+use object_store::Store;
 
 use super::store::SimulatedStore;
 use super::world::{KEEP_US, SMALL, TASKS, World};
 use crate::random::Random;
+
+/// Copies the snapshot `kept` with all its parts, whose versions only the simulated volume understands.
+fn copy_kept(from: &SimulatedStore, readable: &[DataKey], to: (&dyn Store, Option<&Keys>)) -> Result<Snapshot, ArchiveError> {
+    let catalog = Catalog::load(from)?;
+    let plan = catalog.plan(from, &Wanted::Snapshot("kept".to_owned()))?;
+    copy_snapshot(catalog.snapshot("kept")?, to, |mut writer| {
+        for name in &plan.data {
+            let parts = read_parts(from, name, readable)?.parts;
+            parts.into_iter().try_for_each(|part| writer.add(part, readable))?;
+        }
+        writer.finish(&plan, &read_settings(from, &plan.settings, readable)?, readable)
+    })
+}
 
 impl World {
     fn new(seed: u64, keep_us: u64) -> World {
@@ -227,10 +242,10 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
         archiver,
         ..
     } = &mut world;
-    let snapshot = archiver.create_snapshot("kept", store, volume).unwrap();
+    archiver.create_snapshot("kept", store, volume).unwrap();
     let other = SimulatedStore::new(8);
     other.contents().set_failing(30, 0);
-    let attempts = (0..1000).position(|_| copy_snapshot(store, &snapshot.name, &other, &mut |_| ()).is_ok());
+    let attempts = (0..1000).position(|_| copy_kept(store, &[], (&other, None)).is_ok());
     assert!(0 < attempts.unwrap());
     let plan = Catalog::load(&other)
         .unwrap()
@@ -239,7 +254,7 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
     volume.check(&other, &plan).unwrap();
     assert_eq!(other.contents().made_count, plan.objects().count() + 3);
     assert_eq!(
-        copy_snapshot(&other, &snapshot.name, store, &mut |_| ()),
+        copy_kept(&other, &[], (&*store, None)),
         Err(ArchiveError::Foreign)
     );
     let ownership = Ownership {

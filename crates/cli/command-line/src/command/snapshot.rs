@@ -21,7 +21,7 @@ use crate::session::Session;
 /// The help of `snapshot`.
 pub const HELP: &str = "\
 A snapshot refers to objects of the cluster's continuous backup, and keeps them beyond the retention period. Creating one copies
-no data. A copy with --key is re-encrypted with a new data key. Exported files are never encrypted.
+no data. A copy with --key gets a new data key. Exported files are never encrypted.
 
 Examples:
   borealis snapshot create before-2.0

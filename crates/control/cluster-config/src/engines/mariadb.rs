@@ -10,7 +10,9 @@ use std::net::SocketAddr;
 use anyhow::Result;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
+use bytes::Bytes;
 use compute::InstanceError;
+use compute::copy_rules::CopyRules;
 use compute_mariadb::config::{Config, Server};
 use compute_mariadb::settings::{self, ENVIRONMENT_FILE, FILE, Settings, refusal};
 use compute_postgresql::config::InstanceConfig;
@@ -124,6 +126,10 @@ impl Engine for MariaDb {
             )
         };
         Ok(read.map_err(invalid)?.disables_tls().then(warning))
+    }
+
+    fn copy_rules(&self, values: &BTreeMap<String, Bytes>) -> Result<CopyRules> {
+        Ok(compute_innodb::copy_rules::of(values)?)
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {

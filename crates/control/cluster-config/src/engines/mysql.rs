@@ -10,7 +10,9 @@ use anyhow::Result;
 use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
+use bytes::Bytes;
 use compute::InstanceError;
+use compute::copy_rules::CopyRules;
 use compute_mysql::config::{Config, LIBRARY};
 use compute_mysql::programs::Programs;
 use compute_mysql::settings::{self, ENVIRONMENT_FILE, FILE, MANAGED_FILE, Settings};
@@ -113,6 +115,10 @@ impl Engine for MySql {
     /// The hosts of accounts are the rules, and MySQL always offers TLS.
     fn prepare_remote_access(&self, _: &Layout, _: &Network) -> Result<Option<String>> {
         Ok(None)
+    }
+
+    fn copy_rules(&self, values: &BTreeMap<String, Bytes>) -> Result<CopyRules> {
+        Ok(compute_innodb::copy_rules::of(values)?)
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {

@@ -9,13 +9,16 @@ mod references;
 mod remote_access;
 mod settings;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use bytes::Bytes;
 use cluster_records::engine_name::Major;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
+use compute::copy_rules::CopyRules;
 use compute_postgresql::config::InstanceConfig;
 use compute_postgresql::settings_files::{AUTO_SETTINGS, ENVIRONMENT_SETTINGS, INHERITED_HBA, SettingsFiles};
 use control_api::hosts::{ClientCommand, CredentialsPath};
@@ -122,6 +125,10 @@ impl Engine for PostgreSql {
 
     fn prepare_remote_access(&self, layout: &Layout, network: &Network) -> Result<Option<String>> {
         remote_access::prepare(layout, network)
+    }
+
+    fn copy_rules(&self, _: &BTreeMap<String, Bytes>) -> Result<CopyRules> {
+        Ok(compute_postgresql::copy_rules())
     }
 
     fn log_needed_from(&self, cut: Lsn) -> Lsn {

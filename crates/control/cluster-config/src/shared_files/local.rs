@@ -39,8 +39,9 @@ pub(super) const HOSTS_SCOPE: &str = "hosts";
 pub(super) const RESTORE_PREFIX: &str = "secrets/restore-";
 
 const PROXY: &str = "config/proxy.json";
-const CLUSTER_FILES: [&str; 8] = [
+const CLUSTER_FILES: [&str; 9] = [
     PROXY,
+    compute_mysql::rsa_keys::FILE,
     INTEGRATIONS,
     ADMINISTRATOR,
     PASSWORD,

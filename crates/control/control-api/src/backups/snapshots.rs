@@ -75,7 +75,7 @@ pub struct CopySnapshot {
     /// The master key of the copy, which is then re-encrypted with a new data key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<MasterKeyOptions>,
-    /// Where the master key of the snapshot is now, if that has changed. It is needed only with `key`.
+    /// Where the master key of the snapshot is now, if that has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup_key: Option<MasterKeyOptions>,
 }

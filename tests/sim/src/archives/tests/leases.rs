@@ -69,9 +69,9 @@ fn a_release_ends_all_renewals_of_one_lease_and_no_other() {
 
 #[test]
 fn a_link_keeps_the_objects_of_a_removed_snapshot_until_it_is_over() {
-    let (mut world, snapshot, plan) = with_old_snapshot(3);
+    let (mut world, _, plan) = with_old_snapshot(3);
     let lasting = (world.volume.now_us / 1_000_000, 2 * DAY_US / 1_000_000);
-    share_snapshot(&world.store, &snapshot.name, lasting, 1).unwrap();
+    share_plan(&world.store, plan.clone(), lasting, 1).unwrap();
     world.remove_snapshot();
     assert!(world.keeps(&plan, 1));
     assert!(!world.keeps(&plan, 2));

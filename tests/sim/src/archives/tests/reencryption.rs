@@ -2,8 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use encryption::DataKey;
-use object_store::{Creation, Store, StoreError, Trouble};
+use object_store::{Creation, StoreError, Trouble};
 
 use super::*;
 use crate::archives::volume::wrap;
@@ -120,7 +119,7 @@ fn objects_that_a_lease_or_a_share_holds_stay_and_are_pending() {
     let mut world = World::with_snapshot(false);
     let (plan, now_us) = (plan_of_snapshot(&world.store), world.volume.now_us);
     Lease(1).renew(&world.store, now_us).unwrap();
-    share_snapshot(&world.store, "kept", (now_us / 1_000_000, 60), 1).unwrap();
+    share_plan(&world.store, plan.clone(), (now_us / 1_000_000, 60), 1).unwrap();
     world.volume.rotate();
     assert_eq!(world.obstacle(), None);
     assert!(world.archiver.leased().is_some());
@@ -173,8 +172,6 @@ fn a_damaged_object_is_reported_and_reencrypted_once_it_is_put_back() {
     ));
     world.finish(Task::Check).unwrap();
     assert_eq!(world.catalog().damage.plans.len(), 1);
-    let copied = copy_snapshot(&world.store, "kept", &SimulatedStore::new(1), &mut |_| ());
-    assert_eq!(copied, Err(ArchiveError::NotYetEncrypted("kept".to_owned())));
     world.store.contents().objects.insert(name, intact.unwrap());
     world.find_all_damage().unwrap();
     world.complete_reencryption();
@@ -228,16 +225,13 @@ fn a_copy_under_another_key_resumes_and_has_no_key_of_its_source() {
         let active = DataKey::from_secret(&[99; 32]);
         let readable = std::mem::replace(&mut world.volume.data_keys, vec![active.clone()]);
         let keys = wrap(&active, &[]);
-        let (catalog, plan) = (world.catalog(), plan_of_snapshot(&world.store));
-        let copy = || {
-            let snapshot = (&catalog.manifest.snapshots[0], plan.clone());
-            reencrypt_snapshot((&world.store, &readable), snapshot, (&other, &keys), &mut |_| ())
-        };
+        let copy = || copy_kept(&world.store, &readable, (&other, Some(&keys)));
         other.contents().set_failing(50, 0);
         assert!(0 < (0..1000).position(|_| copy().is_ok()).unwrap());
         copy().unwrap();
+        let plan = plan_of_snapshot(&other);
         assert_eq!(other.contents().made_count, plan.objects().count() + 3);
-        world.volume.check(&other, &plan_of_snapshot(&other)).unwrap();
+        world.volume.check(&other, &plan).unwrap();
         let copied = Catalog::load(&other).unwrap();
         assert_eq!(copied.keys_in_use(), [Some(keys.active())].into());
         assert!(
