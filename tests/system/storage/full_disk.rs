@@ -78,3 +78,25 @@ fn mariadb_survives_a_table_that_fills_the_disk() -> Result<()> {
         "is full",
     )
 }
+
+#[test]
+fn a_table_is_dropped_after_another_program_has_taken_every_free_byte() -> Result<()> {
+    let disk;
+    let mut cluster = Cluster::prepare("taken", &[])?.without_reader();
+    let folder = cluster.directory().parent().context("the test's folder")?;
+    disk = Ext4Disk::mount_if_permitted(folder, DISK_MEGABYTES);
+    let Some(disk) = &disk else { return Ok(()) };
+    cluster.start()?;
+    cluster.sql(&format!(
+        "CREATE TABLE kept AS SELECT 7 n; CREATE TABLE junk AS {}",
+        incompressible_rows(30_000)
+    ))?;
+    disk.fill(0)?;
+    // This needs new journal files, and may end the server.
+    drop(cluster.sql("UPDATE junk SET string_agg = string_agg || 'x'"));
+    cluster.borealis(&["retention", "0", "--yes"])?;
+    cluster.kill_writer()?;
+    assert_eq!(cluster.sql("TABLE kept")?, "7");
+    assert_eq!(cluster.sql("DROP TABLE junk; UPDATE kept SET n = 8; TABLE kept")?, "8");
+    Ok(())
+}

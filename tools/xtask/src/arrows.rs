@@ -46,7 +46,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("host-link", &["local-requests", "wire-format", "io", "file-passing"]),
     ("node-link", &["units", "wire-format", "host-link"]),
-    ("object-store", &[]),
+    ("object-store", &["units"]),
     (
         "archive",
         &["units", "encryption", "timeline", "wire-format", "object-store"],
@@ -99,7 +99,9 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     // No crate of an engine.
     (
         "compute",
-        &["encryption", "file-cipher", 
+        &[
+            "encryption",
+            "file-cipher",
             "local-requests",
             "host-link",
             "global-state",
@@ -120,7 +122,10 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "compute-postgresql",
-        &["encryption", "file-cipher", "pg-local-files", 
+        &[
+            "encryption",
+            "file-cipher",
+            "pg-local-files",
             "local-requests",
             "server-user",
             "pg-session",
@@ -148,7 +153,8 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "compute-innodb",
-        &["file-cipher", 
+        &[
+            "file-cipher",
             "local-requests",
             "server-user",
             "encryption",
@@ -229,7 +235,9 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "pg-extension",
-        &["file-cipher", "pg-local-files", 
+        &[
+            "file-cipher",
+            "pg-local-files",
             "pg-guard",
             "pg-version",
             "server-user",
@@ -258,7 +266,8 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     // These three live in programs under the GPL 2, so they link only crates that may be taken under the MIT licence.
     (
         "innodb-library",
-        &["file-cipher", 
+        &[
+            "file-cipher",
             "server-user",
             "login-messages",
             "file-passing",
@@ -372,7 +381,13 @@ pub const SHELLS: &[(&str, &[&str])] = &[
     ),
     (
         "backup-service",
-        &["page-store", "control-api", "cluster-records", "daemon-clients", "cluster-config"],
+        &[
+            "page-store",
+            "control-api",
+            "cluster-records",
+            "daemon-clients",
+            "cluster-config",
+        ],
     ),
     (
         "gateway",
@@ -411,6 +426,7 @@ pub const SHELLS: &[(&str, &[&str])] = &[
     (
         "daemons",
         &[
+            "io",
             "global-state",
             "control-api",
             "planner",
@@ -441,6 +457,7 @@ pub const SHELLS: &[(&str, &[&str])] = &[
     (
         "agent",
         &[
+            "io",
             "global-state",
             "control-api",
             "planner",

@@ -101,6 +101,8 @@ fn settings(tier: Tier, seed: u64, templates: &Path, logs: PathBuf) -> Settings 
     let mut environment = vec![
         (SEED_VARIABLE, seed.to_string()),
         ("PROPTEST_RNG_SEED", seed.to_string()),
+        // The temporary directory may be in memory, and some tests mount small disks there.
+        ("BOREALIS_TEMPORARY", "1".to_owned()),
         (TEMPLATES_VARIABLE, templates.display().to_string()),
     ];
     match dependencies::provide_mysql() {

@@ -10,6 +10,7 @@ mod memory;
 mod pacing;
 mod real;
 mod replace;
+pub mod reserve;
 mod syncing;
 
 pub use at_once::{at_once, prefetching};

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::direct::{self, DirectLog};
 use crate::disk::zeros;
 use crate::pacing::{completes_step, paced};
+use crate::reserve::with_room;
 use crate::syncing::sync_each;
 use crate::{Disk, at_once};
 
@@ -220,7 +221,7 @@ impl Disk for RealDisk {
     }
 
     fn write_at(&self, file: &str, at: u64, bytes: &[u8]) -> io::Result<()> {
-        self.file(file, true)?.change(|file| file.write_all_at(bytes, at))
+        with_room(|| self.file(file, true)?.change(|file| file.write_all_at(bytes, at)))
     }
 
     fn write_log_at(&self, file: &str, mut at: u64, parts: &[&[u8]]) -> io::Result<()> {
@@ -243,10 +244,11 @@ impl Disk for RealDisk {
     }
 
     fn write_zeros(&self, file: &str, from: u64, through: u64) -> io::Result<()> {
-        let open = self.file(file, true)?;
-        open.change(|opened| {
-            let at = paced(|| direct::write_zeros(&self.path(file), from, through))?;
-            zeros(at, through).try_for_each(|(at, zeros)| opened.write_all_at(zeros, at))
+        with_room(|| {
+            self.file(file, true)?.change(|opened| {
+                let at = paced(|| direct::write_zeros(&self.path(file), from, through))?;
+                zeros(at, through).try_for_each(|(at, zeros)| opened.write_all_at(zeros, at))
+            })
         })
     }
 
@@ -264,7 +266,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_names(&self, folder: &str) -> io::Result<()> {
-        std::fs::create_dir_all(self.path(folder))?;
+        with_room(|| std::fs::create_dir_all(self.path(folder)))?;
         File::open(self.path(folder))?.sync_all()?;
         let durable = || self.durable_folders.lock().unwrap_or_else(PoisonError::into_inner);
         if folder.is_empty() || durable().contains(folder) {

@@ -24,6 +24,10 @@ pub enum Access {
 ///
 /// The contents are first written to `NAME.next`, so calls for the same path must not overlap.
 pub fn replace_file(path: &Path, contents: &[u8], access: Access) -> io::Result<()> {
+    crate::reserve::with_room(|| replace(path, contents, access))
+}
+
+fn replace(path: &Path, contents: &[u8], access: Access) -> io::Result<()> {
     let mut temporary = path.as_os_str().to_owned();
     temporary.push(".next");
     let temporary = PathBuf::from(temporary);

@@ -19,6 +19,8 @@ pub(crate) async fn claim(instance: &Instance, control: &Client, status: &Shared
 
 /// Takes the next epoch, unless another instance is to be the writer.
 pub(crate) async fn take(instance: &Instance, control: &Client, status: &SharedStatus) -> Result<StoredVolume, Ended> {
+    // The previous server may have ended because its disk was full.
+    io::reserve::release();
     let take = async || match control.take_epoch_as(&instance.name).await {
         // An earlier attempt whose outcome was unknown can still be committed after the epoch has been read again.
         Err(ControlError::Refused(_)) => control.take_epoch_as(&instance.name).await,

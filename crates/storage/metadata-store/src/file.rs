@@ -3,13 +3,14 @@
 //! Invariants:
 //! - The file exists completely or not at all, and only its owner can read it.
 //! - Only one process at a time has the file open for writing.
+//! - After an I/O error, which redb never forgets, the file is opened again.
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
-use std::path::Path;
-use std::sync::Mutex;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 use redb::backends::FileBackend;
@@ -48,8 +49,10 @@ const CACHE_BYTES: usize = 64 << 20;
 /// A store in a file, which stays locked until the store is dropped.
 #[derive(Debug)]
 pub struct RedbStore {
-    database: Database,
-    /// Held during a commit, so that commits are published in order. Locked before `changes`.
+    file: PathBuf,
+    /// `None` while the file cannot be opened again.
+    database: RwLock<Option<Database>>,
+    /// Held during a commit, so that commits are published in order. Locked before `database` and `changes`.
     committing: Mutex<()>,
     changes: Changes,
 }
@@ -73,7 +76,7 @@ impl RedbStore {
         };
         std::fs::set_permissions(file, Permissions::from_mode(OWNER_ONLY)).map_err(io(file))?;
         migrate(&database)?;
-        RedbStore::of(database)
+        RedbStore::of(file, database)
     }
 
     /// Creates a file that has these entries at this revision. It must not exist yet.
@@ -91,7 +94,7 @@ impl RedbStore {
 
     /// Opens a file that exists in the current format, without waiting for its lock.
     pub(crate) fn open_existing(file: &Path) -> Result<RedbStore, StoreError> {
-        RedbStore::of(open_database(file)?)
+        RedbStore::of(file, open_database(file)?)
     }
 
     /// Reads a prefix of an existing file. The file is written only if it needs recovery after a crash.
@@ -107,7 +110,7 @@ impl RedbStore {
 
     /// Replaces the file with one that has the same entries and revisions, but no free pages with earlier values.
     pub(crate) fn rewrite(&mut self, file: &Path) -> Result<(), StoreError> {
-        self.database = replace(file, &self.read("")?)?;
+        self.database = Some(replace(file, &self.read("")?)?).into();
         if let Err(error) = sync_name(file) {
             // A power failure could bring the old file back, so no further commit may be acknowledged.
             tracing::error!(%error, "metadata.rewrite: the process ends");
@@ -121,19 +124,48 @@ impl RedbStore {
         self.changes.revision()
     }
 
-    fn of(database: Database) -> Result<RedbStore, StoreError> {
+    fn of(file: &Path, database: Database) -> Result<RedbStore, StoreError> {
         let transaction = begin_read(&database)?;
         require_current_format(&transaction)?;
         Ok(RedbStore {
             changes: Changes::after_deletion(number(&transaction, LAST_DELETION)?),
             committing: Mutex::default(),
-            database,
+            file: file.to_owned(),
+            database: Some(database).into(),
         })
     }
 
-    fn apply(&self, transaction: &Transaction) -> Result<Outcome, redb::Error> {
-        let _committing = self.committing.lock().expect("no thread panics with the lock");
-        let write = begin_write(&self.database)?;
+    fn with_database<T>(&self, work: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {
+        let open = || self.database.read().expect("no thread panics with the lock");
+        if open().is_none() {
+            self.reopen()?;
+        }
+        let outcome = open().as_ref().map_or(Err(redb::Error::PreviousIo), work);
+        if let Err(error @ (redb::Error::Io(_) | redb::Error::PreviousIo)) = &outcome {
+            let failure = self.reopen().err().map(tracing::field::display);
+            tracing::warn!(%error, failure, "metadata.reopen");
+        }
+        Ok(outcome?)
+    }
+
+    fn reopen(&self) -> Result<(), StoreError> {
+        let mut database = self.database.write().expect("no thread panics with the lock");
+        ::io::reserve::release();
+        // The old one has the file's lock.
+        *database = None;
+        let reopened = database.insert(open_database(&self.file)?);
+        // A commit that has failed may be in the file nevertheless.
+        let transaction = begin_read(reopened)?;
+        let revision = number(&transaction, REVISION)?;
+        if self.changes.revision() < revision {
+            self.changes.forget_through(number(&transaction, LAST_DELETION)?);
+            self.changes.publish(revision, Vec::new());
+        }
+        Ok(())
+    }
+
+    fn apply(&self, database: &Database, transaction: &Transaction) -> Result<Outcome, redb::Error> {
+        let write = begin_write(database)?;
         let (mut numbers, mut entries) = (write.open_table(NUMBERS)?, write.open_table(ENTRIES)?);
         for (key, expected) in &transaction.expect {
             if entries.get(key.as_str())?.map_or(0, |entry| entry.value().0) != *expected {
@@ -169,12 +201,13 @@ impl RedbStore {
 
 impl Store for RedbStore {
     fn read(&self, prefix: &str) -> Result<Snapshot, StoreError> {
-        Ok(read_prefix(&begin_read(&self.database)?, prefix)?)
+        self.with_database(|database| read_prefix(&begin_read(database)?, prefix))
     }
 
     fn commit(&self, transaction: &Transaction) -> Result<Outcome, StoreError> {
         transaction.validate()?;
-        Ok(self.apply(transaction)?)
+        let _committing = self.committing.lock().expect("no thread panics with the lock");
+        self.with_database(|database| self.apply(database, transaction))
     }
 
     fn wait(&self, prefix: &str, after: u64, timeout: Duration) -> Result<bool, StoreError> {

@@ -24,7 +24,7 @@ impl DiskSpace {
 
     /// The same for one that is known to free space.
     pub(crate) fn reclamation_bytes_max(&self) -> u64 {
-        self.free_bytes / (SHARERS_COUNT + 1)
+        (self.free_bytes + io::reserve::allocated_bytes()) / (SHARERS_COUNT + 1)
     }
 
     /// As it is now.

@@ -98,6 +98,9 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
         }
         if DEAD_VERSIONS_INTERVAL <= searched_at.elapsed() {
             find_dead_versions(node, directory);
+            if let Err(error) = io::reserve::fill() {
+                tracing::warn!(%error, "reserve.fill");
+            }
             searched_at = Instant::now();
         }
         let journal_offset = node.store.journal_offset();
