@@ -202,6 +202,10 @@ fn sessions_survive_the_silent_death_of_the_writers_host() -> Result<()> {
             assert!(pipelining.answer().ok().is_none_or(|answer| answer == "closed"));
             assert!(pinned.answer()?.starts_with("E 57P01"));
         }
+        network.wait_for("the writer to list the idle sessions of both hosts", || {
+            let detached = "SELECT count(*) FROM pg_stat_activity WHERE 2 ^ 30 <= pid";
+            Ok(idle.0.len() <= network.sql(detached)?.parse()?)
+        })?;
         idle.check("the host's death")?;
         assert_eq!(network.sql("SELECT text, count(*) FROM notes GROUP BY 1")?, "once|4");
         Ok(())

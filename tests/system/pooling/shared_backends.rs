@@ -226,7 +226,7 @@ fn a_client_waits_for_a_backend_within_a_limit_and_a_superuser_gets_in() -> Resu
                 sessions; waiting clients: 1, closed";
     assert_eq!(wires[3].sql("SELECT 1")?, told);
     assert_eq!(
-        cluster.sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'")?,
+        cluster.sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND pid < 2 ^ 30")?,
         "3"
     );
     wires[4].send(&query("SELECT 1"))?;

@@ -106,3 +106,46 @@ fn renames_connection_limits_and_idle_timeouts_treat_a_detached_session_like_any
     );
     Ok(())
 }
+
+#[test]
+fn a_detached_session_is_seen_and_ended_with_sql_and_a_new_password_ends_it_with_its_server() -> Result<()> {
+    const OF_APP: &str = "FROM pg_stat_activity WHERE usename = 'app'";
+    let cluster = Cluster::up_without_reader("revoked", &["shared_buffers=16MB"])?;
+    cluster.sql("CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE ROLE other LOGIN PASSWORD 'secret'")?;
+    let open = |role| Wire::open(&url_of(&cluster, role, "postgres"));
+    let (mut first, mut other) = (open("app")?, open("other")?);
+    cluster.replace_writer(&["restart"])?;
+    let seen = format!("SELECT datname, state, client_addr, backend_type {OF_APP}");
+    assert_eq!(cluster.sql(&seen)?, "postgres|idle|127.0.0.1|client backend");
+    assert_eq!(
+        value(&mut other, &format!("SELECT query {OF_APP}"))?,
+        "<insufficient privilege>"
+    );
+    for function in ["pg_cancel_backend", "pg_terminate_backend"] {
+        assert_eq!(
+            other.sql(&format!("SELECT {function}(pid) {OF_APP}"))?,
+            "T, E 42501, Z I"
+        );
+    }
+    assert_eq!(cluster.sql(&format!("SELECT pg_cancel_backend(pid) {OF_APP}"))?, "t");
+    assert_eq!(
+        cluster.sql(&format!("SELECT pg_terminate_backend(pid, 60000) {OF_APP}"))?,
+        "t"
+    );
+    assert_eq!(first.answer()?, TERMINATED);
+
+    cluster.configure_proxy(json!({ "moves_always": true }))?;
+    let mut second = open("app")?;
+    cluster.sql("ALTER ROLE app PASSWORD 'changed'")?;
+    for _ in 0..3 {
+        assert_eq!(second.sql("SELECT 1")?, ONE);
+    }
+    cluster.replace_writer(&["restart"])?;
+    let answer = second.sql("SELECT 1")?;
+    assert!(
+        answer.starts_with("E 57P01") && answer.contains("password has changed"),
+        "{answer}"
+    );
+    assert_eq!(other.sql("SELECT 1")?, ONE);
+    Ok(())
+}

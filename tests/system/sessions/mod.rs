@@ -1,6 +1,6 @@
 //! Sessions that move to another backend or instance.
 
-mod detached;
+pub mod detached;
 mod endpoint;
 mod interrupts;
 pub mod kept_clients;

@@ -206,6 +206,12 @@ pub enum Call {
     /// Asks which sessions an instance has, attached or not. The answer is [`YES`] and then, up to the end of the connection, three
     /// little-endian `u32` for each group: the OID of a role, that of a database, and the number of sessions.
     Sessions(Server),
+    /// Asks for each of those sessions. The answer is [`YES`] and then, up to the end of the connection, their `ListedSession`s.
+    Activity(Server),
+    /// `pg_cancel_backend` for the session with this key. [`YES`]: its request is being canceled.
+    CancelSession(CancelKey),
+    /// `pg_terminate_backend` for it. [`YES`]: it is being terminated.
+    TerminateSession(CancelKey),
     /// The instance has dropped the database with this OID by force. [`YES`]: its sessions are being terminated.
     Dropped(Server, u32),
     /// A command asks to terminate sessions. After [`YES`] it says which, as JSON, and shuts its side. The answer is JSON, too.
@@ -244,6 +250,9 @@ impl fmt::Display for Call {
             Call::Dropped(Server { port, is_writer }, database) => {
                 writeln!(out, "{GREETING} dropped {port} {is_writer} {database}")
             }
+            Call::Activity(Server { port, is_writer }) => writeln!(out, "{GREETING} activity {port} {is_writer}"),
+            Call::CancelSession(key) => writeln!(out, "{GREETING} cancel {key}"),
+            Call::TerminateSession(key) => writeln!(out, "{GREETING} terminate {key}"),
             Call::Terminate => writeln!(out, "{GREETING} terminate"),
             Call::List => writeln!(out, "{GREETING} list"),
         }
@@ -301,6 +310,9 @@ impl FromStr for Call {
             [GREETING, "dropped", port, is_writer, database] => {
                 Ok(Call::Dropped(server(port, is_writer)?, parsed(database)?))
             }
+            [GREETING, "activity", port, is_writer] => server(port, is_writer).map(Call::Activity),
+            [GREETING, "cancel", key] => parsed(key).map(Call::CancelSession),
+            [GREETING, "terminate", key] => parsed(key).map(Call::TerminateSession),
             [GREETING, "terminate"] => Ok(Call::Terminate),
             [GREETING, "list"] => Ok(Call::List),
             _ => Err(NotACall),
@@ -348,6 +360,9 @@ mod tests {
                 Call::List,
                 Call::Sessions(server),
                 Call::Dropped(server, u32::MAX),
+                Call::Activity(server),
+                Call::CancelSession(u64::MAX),
+                Call::TerminateSession(u64::MAX),
                 Call::Terminate,
             ] {
                 let line = call.to_string();

@@ -365,6 +365,7 @@ function! { fn grouping_is_sortable(groupClause: *mut List) -> bool }
 function! { fn guc_free(ptr: *mut c_void) }
 function! { fn has_privs_of_role(member: Oid, role: Oid) -> bool }
 function! { fn has_rolreplication(roleid: Oid) -> bool }
+function! { fn hash_bytes_extended(k: *const u8, keylen: i32, seed: u64) -> u64 }
 function! { fn hash_search(hashp: *mut HTAB, keyPtr: *const c_void, action: HASHACTION::Type, foundPtr: *mut bool) -> *mut c_void }
 function! { fn hash_seq_init(status: *mut HASH_SEQ_STATUS, hashp: *mut HTAB) }
 function! { fn have_free_buffer() -> bool }
@@ -501,6 +502,7 @@ pub const ALLOCSET_SMALL_INITSIZE: u32 = 1024;
 pub const ATTSTATSSLOT_VALUES: u32 = 1;
 pub const AccessExclusiveLock: u32 = 8;
 pub const AccessShareLock: u32 = 1;
+pub const Anum_pg_authid_rolpassword: u32 = 11;
 pub const Anum_pg_collation_collcollate: u32 = 8;
 pub const Anum_pg_collation_collprovider: u32 = 5;
 pub const Anum_pg_database_datcollate: u32 = 13;
@@ -1003,6 +1005,7 @@ pub const RELPERSISTENCE_UNLOGGED: u8 = 117u8;
 pub const ROLE_PG_CREATE_SUBSCRIPTION: u32 = 6304;
 pub const ROLE_PG_EXECUTE_SERVER_PROGRAM: u32 = 4571;
 pub const ROLE_PG_READ_ALL_DATA: u32 = 6181;
+pub const ROLE_PG_READ_ALL_STATS: u32 = 3375;
 pub const ROLE_PG_READ_SERVER_FILES: u32 = 4569;
 pub const ROLE_PG_SIGNAL_BACKEND: u32 = 4200;
 pub const ROLE_PG_USE_RESERVED_CONNECTIONS: u32 = 4550;

@@ -77,6 +77,7 @@
 #include "commands/tablespace.h"
 #include "commands/user.h"
 #include "common/config_info.h"
+#include "common/hashfn.h"
 #include "common/pg_prng.h"
 #include "executor/execExpr.h"
 #include "executor/executor.h"

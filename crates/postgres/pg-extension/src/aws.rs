@@ -6,4 +6,3 @@ mod lambda;
 pub mod log_redaction;
 pub mod ml;
 pub mod s3;
-mod values;

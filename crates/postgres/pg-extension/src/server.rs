@@ -25,5 +25,6 @@ pub mod shared_catalogs;
 pub mod timeouts;
 pub mod transaction;
 pub mod unguarded;
+pub mod values;
 pub mod wait_events;
 pub mod wait_set;

@@ -19,6 +19,7 @@ mod heads;
 mod interruption;
 pub mod layout;
 pub mod lineage;
+pub mod listing;
 pub mod message;
 mod outlook;
 mod patience;

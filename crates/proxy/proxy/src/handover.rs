@@ -26,7 +26,7 @@ use wire_format::handover::{
 use crate::access::Access;
 use crate::lock::locked;
 use crate::origin::Origin;
-use crate::sessions::Sessions;
+use crate::sessions::{Entry, Sessions};
 use crate::shared_state_file::SharedStateFile;
 use crate::startup::Startup;
 
@@ -395,6 +395,21 @@ impl Handovers {
                 stream
                     .write_all(&[vec![YES], self.pooled_sessions.counts(server)].concat())
                     .await
+            }
+            (Call::Activity(server), _) => {
+                stream
+                    .write_all(&[vec![YES], self.pooled_sessions.activity(server)].concat())
+                    .await
+            }
+            (Call::CancelSession(key), _) => {
+                stream.write_all(&[YES]).await?;
+                stream.shutdown().await?;
+                self.pooled_sessions.cancel(key).await;
+                Ok(())
+            }
+            (Call::TerminateSession(key), _) => {
+                self.pooled_sessions.change(key, Entry::terminate);
+                stream.write_all(&[YES]).await
             }
             (Call::Dropped(server, database), _) => {
                 self.pooled_sessions.terminate_database(server, database);

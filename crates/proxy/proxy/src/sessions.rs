@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use metadata_store::message::Instance;
 use pg_session::Identity;
+use pg_session::listing::{FIRST_NUMBER, ListedSession};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
@@ -100,6 +101,8 @@ pub(crate) type Receipt = watch::Sender<()>;
 /// A row of the table.
 pub(crate) struct Entry {
     pub(crate) client: ClientSession,
+    /// See [`ListedSession::number`].
+    number: i32,
     stay: Option<Stay>,
     /// Known once the session was detached. Before that only its shared state has it.
     pub(crate) identity: Option<Identity>,
@@ -152,7 +155,7 @@ impl Entry {
         self.termination.as_ref().map(|_| Interrupt::Terminate).or(cancel)
     }
 
-    fn terminate(&mut self) -> watch::Receiver<()> {
+    pub(crate) fn terminate(&mut self) -> watch::Receiver<()> {
         if self.termination.is_none() {
             let ClientSession { id, role, database, .. } = &self.client;
             tracing::info!(id, ?role, ?database, "proxy.terminate");
@@ -195,6 +198,7 @@ struct Table {
     /// By the cancel keys that their first backends gave them.
     entries: HashMap<CancelKey, Entry>,
     last_id: u64,
+    last_number: Option<i32>,
 }
 
 /// See the module.
@@ -212,8 +216,11 @@ impl Sessions {
             id: table.last_id,
             ..client
         };
+        let number = FIRST_NUMBER | (table.last_number.map_or(now_us as i32, |last| last.wrapping_add(1)) & i32::MAX);
+        table.last_number = Some(number);
         let entry = Entry {
             client,
+            number,
             stay: None,
             identity: None,
             port,
@@ -304,6 +311,22 @@ impl Sessions {
             .into_iter()
             .flat_map(|(identity, count)| [identity.role, identity.database, count]);
         words.flat_map(u32::to_le_bytes).collect()
+    }
+
+    /// The answer to [`Call::Activity`](wire_format::handover::Call::Activity).
+    pub(crate) fn activity(&self, server: Server) -> Vec<u8> {
+        let table = locked(&self.0);
+        let sessions = table.entries.iter().filter_map(|(key, entry)| {
+            Some(ListedSession {
+                identity: entry.identity_on(server)?,
+                key: *key,
+                number: entry.number,
+                backend: entry.client.pid.filter(|_| matches!(entry.stay, Some(Stay::Alone(_)))),
+                address: entry.client.address,
+                application: entry.client.application.clone(),
+            })
+        });
+        sessions.flat_map(|session| session.encode()).collect()
     }
 
     /// How many of an instance's sessions meet a condition.

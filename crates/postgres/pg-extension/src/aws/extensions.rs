@@ -17,9 +17,9 @@ use std::{fs, io};
 
 use pg_settings::roles::RDS_SUPERUSER;
 
-use crate::aws::values;
 use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, PGFunction};
 use crate::binding::{PgSqlErrorCode, guarded};
+use crate::server::values;
 use crate::server::{builtin_functions, c_string, errors, process};
 use crate::sql::master_extensions;
 use crate::sql::protected_roles::is_master_user;

@@ -8,8 +8,8 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 
 use service_messages::{Class, Failure, Interest, SOCKET};
 
-use crate::aws::values::UTF8;
 use crate::binding::{self, PgSqlErrorCode, pg_sys};
+use crate::server::values::UTF8;
 use crate::server::{errors, wait_events};
 use crate::session::{early_release, iam};
 use crate::sql::functions::require_shared_memory;

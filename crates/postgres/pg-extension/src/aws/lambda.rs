@@ -5,9 +5,9 @@
 use service_messages::Invocation;
 
 use crate::aws::gateway;
-use crate::aws::values::{self, Arguments, required, text_datum};
 use crate::binding::pg_guard;
 use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Pg_finfo_record};
+use crate::server::values::{self, Arguments, required, text_datum};
 use crate::session::pooling;
 use crate::sql::functions::{datum, export};
 

@@ -8,10 +8,10 @@ mod statement;
 use service_messages::s3::{Credentials, Operation, Request};
 
 use crate::aws::log_redaction;
-use crate::aws::values::{Arguments, required, text_datum};
 use crate::binding::guarded;
 use crate::binding::pg_sys::{self, Datum, FunctionCallInfo, Pg_finfo_record};
 use crate::server::pending_error::PendingError;
+use crate::server::values::{Arguments, required, text_datum};
 use crate::sql::functions::{self, datum};
 use statement::Statement;
 

@@ -47,7 +47,9 @@ unsafe extern "C-unwind" fn pread(file: c_int, into: *mut c_void, bytes: usize, 
         return bytes.cast_signed();
     }
     // SAFETY: the server's own call.
-    let call = || unsafe { encrypted_files::pread(file, into, bytes, offset).unwrap_or_else(|| libc::pread(file, into, bytes, offset)) };
+    let call = || unsafe {
+        encrypted_files::pread(file, into, bytes, offset).unwrap_or_else(|| libc::pread(file, into, bytes, offset))
+    };
     let read = checked(file, call).unwrap_or(-1);
     if read < 0 || !stored_wal::is_decoding(file) {
         return read;
@@ -63,14 +65,17 @@ unsafe extern "C" fn preadv(file: c_int, vector: *const iovec, count: c_int, off
     // SAFETY: the server's own call. It uses `pread` for a vector of one element (`pg_preadv`).
     let call = || unsafe {
         let read = |part: &iovec, offset| encrypted_files::pread(file, part.iov_base, part.iov_len, offset);
-        encrypted_files::vectored(file, (vector, count), offset, read).unwrap_or_else(|| libc::preadv(file, vector, count, offset))
+        encrypted_files::vectored(file, (vector, count), offset, read)
+            .unwrap_or_else(|| libc::preadv(file, vector, count, offset))
     };
     checked(file, call).unwrap_or(-1)
 }
 
 unsafe extern "C" fn pwrite(file: c_int, from: *const c_void, bytes: usize, offset: off_t) -> isize {
     // SAFETY: the server's own call.
-    let call = || unsafe { encrypted_files::pwrite(file, from, bytes, offset).unwrap_or_else(|| libc::pwrite(file, from, bytes, offset)) };
+    let call = || unsafe {
+        encrypted_files::pwrite(file, from, bytes, offset).unwrap_or_else(|| libc::pwrite(file, from, bytes, offset))
+    };
     let written = checked(file, call).unwrap_or(-1);
     recycling::after_write(written, offset);
     written
@@ -80,7 +85,8 @@ unsafe extern "C" fn pwritev(file: c_int, vector: *const iovec, count: c_int, of
     // SAFETY: the server's own call.
     let call = || unsafe {
         let write = |part: &iovec, offset| encrypted_files::pwrite(file, part.iov_base, part.iov_len, offset);
-        encrypted_files::vectored(file, (vector, count), offset, write).unwrap_or_else(|| libc::pwritev(file, vector, count, offset))
+        encrypted_files::vectored(file, (vector, count), offset, write)
+            .unwrap_or_else(|| libc::pwritev(file, vector, count, offset))
     };
     checked(file, call).unwrap_or(-1)
 }

@@ -10,6 +10,7 @@
 //!
 //! Invariant: nothing of PostgreSQL is called while the shared state is borrowed, since any call may send a message.
 
+mod activity;
 mod attachment;
 mod caches;
 mod channel;
@@ -23,6 +24,7 @@ mod libraries;
 mod login;
 mod major_upgrade;
 mod multiplexing;
+mod password;
 mod pins;
 mod placeholders;
 mod prepared;
@@ -73,6 +75,7 @@ pub fn install() {
     caches::install();
     routines::install();
     random::install();
+    activity::install();
     effects::install();
 }
 
@@ -100,7 +103,10 @@ pub fn begin(channel: SharedChannel, endpoint: UnixStream, is_superuser: bool) {
     match saved {
         Some(saved) => credentials::restore(&saved),
         None if left.has_begun() => {}
-        None => credentials::save(),
+        None => {
+            credentials::save();
+            password::note_login();
+        }
     }
     version::backends::exempt_own_transactions_from_timeout();
     if let Some((suite, certificate)) = shown {

@@ -63,7 +63,12 @@ pub fn forget(descriptor: c_int) {
 
 /// Creates a file for the library itself.
 pub fn create(path: &str, id: Option<LocalFile>) -> io::Result<Box<dyn Write>> {
-    let file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(path)?;
     Ok(match KEYS.get().zip(id) {
         Some((keys, id)) => Box::new(keys.open(id, file)),
         None => Box::new(file),
@@ -76,7 +81,10 @@ pub fn create(path: &str, id: Option<LocalFile>) -> io::Result<Box<dyn Write>> {
 pub unsafe fn pread(descriptor: c_int, into: *mut c_void, bytes: usize, offset: off_t) -> Option<isize> {
     let (keys, id, _) = find(descriptor)?;
     // SAFETY: the caller lends this many bytes.
-    let (into, offset) = (unsafe { from_raw_parts_mut(into.cast(), bytes) }, offset.cast_unsigned());
+    let (into, offset) = (
+        unsafe { from_raw_parts_mut(into.cast(), bytes) },
+        offset.cast_unsigned(),
+    );
     Some(returned(match id.is_wal() {
         true => rustix::io::pread(borrowed(descriptor), &mut *into, offset)
             .inspect(|count| keys.apply_to_wal(id, offset, &mut into[..*count])),
@@ -93,7 +101,9 @@ pub unsafe fn pwrite(descriptor: c_int, from: *const c_void, bytes: usize, offse
     Some(returned(unsafe {
         match id.is_wal() {
             true => write_wal((keys, id), descriptor, (from.cast(), bytes), offset),
-            false => keys.open(id, borrowed(descriptor)).pwrite(from_raw_parts(from.cast(), bytes), offset),
+            false => keys
+                .open(id, borrowed(descriptor))
+                .pwrite(from_raw_parts(from.cast(), bytes), offset),
         }
     }))
 }
@@ -166,7 +176,9 @@ pub unsafe fn read(descriptor: c_int, into: *mut c_void, bytes: usize) -> Option
 pub unsafe fn write(descriptor: c_int, from: *const c_void, bytes: usize) -> Option<isize> {
     let (file, appends) = other_than_wal(descriptor)?;
     // SAFETY: the caller lends this many bytes.
-    Some(returned(file.write(unsafe { from_raw_parts(from.cast(), bytes) }, appends)))
+    Some(returned(
+        file.write(unsafe { from_raw_parts(from.cast(), bytes) }, appends),
+    ))
 }
 
 pub fn ftruncate(descriptor: c_int, length: off_t) -> Option<c_int> {

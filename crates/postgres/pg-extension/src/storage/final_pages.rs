@@ -19,9 +19,9 @@ use crate::binding::pg_guard;
 use crate::binding::pg_sys::{self, Datum};
 use crate::memory::shared_memory;
 use crate::server::errors;
-use crate::storage::{encrypted_files, overlay};
 use crate::storage::overlay_partition::Keep;
 use crate::storage::page::{self, PageBytes};
+use crate::storage::{encrypted_files, overlay};
 
 /// The file while it is written.
 const NEXT: &str = "borealis_final_pages.next";

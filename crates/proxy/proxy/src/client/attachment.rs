@@ -400,7 +400,15 @@ impl Endpoint {
                 );
                 return Ok(None);
             }
-            Outlook::Idle if kept.backlog.is_empty() && !kept.speaks().await? => return Ok(None),
+            Outlook::Idle if kept.backlog.is_empty() => tokio::select! {
+                biased;
+                speaks = kept.speaks() => if !speaks? {
+                    return Ok(None);
+                },
+                remote = boxed(self.host_of_idle(pooled)), if self.peers.exist() && pooled.notes.relayed.is_none() => {
+                    return Ok(Some(Box::new(Found::Remote(remote))));
+                }
+            },
             Outlook::Idle | Outlook::Waiting { .. } => {}
         }
         let route_request = RouteRequest {

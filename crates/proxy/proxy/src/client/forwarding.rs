@@ -27,6 +27,8 @@ use crate::shutdown::TRANSACTION_GRACE;
 const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a sound proxy may take to learn that a new writer works. It polls that writer, and then tells its peers.
 const NEWS_DELAY: Duration = Duration::from_millis(1500);
+/// The pause before each attempt to bring an idle session to the host of its instance.
+const IDLE_MOVE_PAUSE: Duration = Duration::from_millis(500);
 
 /// An instance whose proxy has agreed to take a client.
 pub(super) struct Remote {
@@ -52,6 +54,31 @@ impl Endpoint {
             instance: instance.clone(),
             tunnel,
         }))
+    }
+
+    /// Returns once the instance of an idle session is on another host of this region, and that takes the session. Only there can its
+    /// server list, count and terminate it.
+    pub(super) async fn host_of_idle(&self, pooled: &PooledSession) -> Box<Remote> {
+        let mut writer = self.writer.clone();
+        loop {
+            let own = |instance: &Instance| self.spread.is_none() || instance.name == pooled.notes.instance.name;
+            writer.mark_unchanged();
+            let is_remote = |instance: &Instance| {
+                foreign_region(&instance.name).is_none() && self.peers.host_of(instance).is_some()
+            };
+            if self.spread.is_none() && !self.instances().iter().any(is_remote) && writer.changed().await.is_ok() {
+                continue;
+            }
+            if self.spread.is_some() && !is_remote(&pooled.notes.instance) {
+                return std::future::pending().await;
+            }
+            sleep(IDLE_MOVE_PAUSE).await;
+            if let Some(instance) = self.instances().into_iter().find(own).filter(is_remote)
+                && let Ok(remote) = self.open_tunnel(&instance).await
+            {
+                return remote;
+            }
+        }
     }
 
     /// Forwards a client for as long as that instance serves it. `None`: it is to be closed.

@@ -6,9 +6,9 @@ use service_messages::config::{BATCH_ROWS_MAX, BEDROCK_BATCH_ROWS_MAX};
 use service_messages::{BedrockInput, EmbeddingInput, Failure, Rows, Sentiment, SentimentInput, csv};
 
 use crate::aws::gateway;
-use crate::aws::values::{Arguments, required, text_datum};
 use crate::binding::PgSqlErrorCode;
 use crate::binding::pg_sys::{self, Datum, Oid, SysCacheIdentifier};
+use crate::server::values::{Arguments, required, text_datum};
 use crate::server::{catalog, errors};
 use crate::sql::functions::datum;
 

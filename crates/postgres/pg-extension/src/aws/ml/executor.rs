@@ -13,7 +13,6 @@ use service_messages::config::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, FIRST_BATCH_ROWS
 
 use super::call::{Call, Function};
 use super::execution::Execution;
-use crate::aws::values::Arguments;
 use crate::binding::pg_sys::{
     self, CustomScan, CustomScanState, FuncExpr, MinimalTuple, NullableDatum, PlanState, TupleTableSlot,
 };
@@ -21,6 +20,7 @@ use crate::binding::{self, give_to_context, guarded, pg_guard};
 use crate::query::node::{Methods, allocate};
 use crate::query::rows::{expressions, slot};
 use crate::server::lists;
+use crate::server::values::Arguments;
 use crate::version::tuples;
 
 const NAME: &CStr = c"Model Batch";

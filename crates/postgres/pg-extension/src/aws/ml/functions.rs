@@ -5,9 +5,9 @@ use std::rc::Rc;
 use super::call::{self, Call, Function};
 use super::execution::Execution;
 use crate::aws::gateway;
-use crate::aws::values::Arguments;
 use crate::binding::pg_sys::{Datum, FunctionCallInfo, Pg_finfo_record};
 use crate::binding::{self, guarded};
+use crate::server::values::Arguments;
 use crate::sql::functions::export;
 
 macro_rules! model_function {

@@ -6,11 +6,11 @@
 use std::ffi::{c_char, c_void};
 use std::ptr::null_mut;
 
-use crate::aws::values::text_datum;
 use crate::binding::pg_sys::{self, CopyStmt, Node, NodeTag, PlannedStmt, QueryCompletion, RawStmt};
 use crate::binding::{PgSqlErrorCode, pg_guard};
 use crate::query::node::allocate;
 use crate::server::pending_error::{self, PendingError};
+use crate::server::values::text_datum;
 use crate::server::{errors, lists};
 
 // Declared without the binding's error guard.

@@ -29,7 +29,7 @@ use crate::version::access::TERMINATION_REFUSALS;
 
 /// As long as PostgreSQL waits for other backends to end.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-const LEAVE_PAUSE: Duration = Duration::from_millis(20);
+pub(super) const LEAVE_PAUSE: Duration = Duration::from_millis(20);
 
 /// What a statement does to a database that it needs for itself.
 #[derive(Clone, Copy)]
@@ -67,7 +67,8 @@ pub fn check_access(access: ObjectAccessType::Type, database: Oid) {
             require_unused(database, "database")
         }
         (Some(ExclusiveUse::ForcedDrop), ObjectAccessType::OAT_DROP) if is_droppable(database) => {
-            require_right_to_terminate(database)
+            let groups = groups(PgLogLevel::ERROR).into_iter();
+            (groups.filter(|group| group.database == database)).for_each(|group| require_right_to_signal(group.role));
         }
         _ => {}
     }
@@ -173,27 +174,20 @@ fn report_in_use(database: Oid, kind: &str, sessions: u32, prepared: u32) {
     .report(PgLogLevel::ERROR);
 }
 
-fn require_right_to_terminate(database: Oid) {
-    // SAFETY: both read the catalog in the statement's transaction, and take any OID.
-    let (outranks_user, has_rights_of) = unsafe {
-        (
-            |role| pg_sys::superuser_arg(role) && !pg_sys::superuser(),
-            |role| pg_sys::has_privs_of_role(pg_sys::GetUserId(), role),
-        )
-    };
-    for group in groups(PgLogLevel::ERROR)
-        .iter()
-        .filter(|group| group.database == database)
-    {
-        let message = if outranks_user(group.role) {
+/// Raises an error unless the current user may terminate the sessions of this role.
+pub(super) fn require_right_to_signal(role: Oid) {
+    // SAFETY: these read the catalog in the statement's transaction, and take any OID.
+    let message = unsafe {
+        let has_rights_of = |role| pg_sys::has_privs_of_role(pg_sys::GetUserId(), role);
+        if pg_sys::superuser_arg(role) && !pg_sys::superuser() {
             TERMINATION_REFUSALS[0]
-        } else if !has_rights_of(group.role) && !has_rights_of(pg_sys::ROLE_PG_SIGNAL_BACKEND.into()) {
+        } else if !has_rights_of(role) && !has_rights_of(pg_sys::ROLE_PG_SIGNAL_BACKEND.into()) {
             TERMINATION_REFUSALS[1]
         } else {
-            continue;
-        };
-        report(ERRCODE_INSUFFICIENT_PRIVILEGE, message.to_owned()).report(PgLogLevel::ERROR);
-    }
+            return;
+        }
+    };
+    report(ERRCODE_INSUFFICIENT_PRIVILEGE, message.to_owned()).report(PgLogLevel::ERROR);
 }
 
 /// An error in PostgreSQL's own words, which programs look for.
@@ -226,7 +220,7 @@ fn groups(level: PgLogLevel) -> Vec<Group> {
 }
 
 /// The proxy's answer. It is empty if no proxy runs, and then no session is detached.
-fn ask(call: Call) -> io::Result<Vec<u8>> {
+pub(super) fn ask(call: Call) -> io::Result<Vec<u8>> {
     let mut answer = Vec::new();
     if !settings::endpoint_socket().is_empty()
         && let Some(mut stream) = endpoint::call(call, &[])?
@@ -237,7 +231,7 @@ fn ask(call: Call) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-fn server() -> Server {
+pub(super) fn server() -> Server {
     // SAFETY: a plain variable, and a look at shared memory.
     unsafe {
         Server {

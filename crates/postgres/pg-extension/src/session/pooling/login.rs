@@ -20,7 +20,7 @@ use pg_session::{Change, Session, Topic};
 use wire_format::handover::CancelKey;
 
 use super::settings::{self, APPLICATION};
-use super::{attachment, credentials, pins, session};
+use super::{attachment, credentials, password, pins, session};
 use crate::binding::pg_sys::{self, FormData_pg_authid, FormData_pg_database, SysCacheIdentifier, UserAuth};
 use crate::binding::{pg_guard, pg_guard_ffi_boundary};
 use crate::server::catalog::row;
@@ -238,7 +238,10 @@ pub(super) fn authenticate() -> Option<CancelKey> {
     };
     FIRST.with_borrow(|first| {
         let first = first.as_ref().expect("it has offered the login");
-        own_transaction::run(|| at_first_address(first, prove));
+        own_transaction::run(|| {
+            at_first_address(first, prove);
+            password::note_login();
+        });
     });
     credentials::save();
     audit::report_login(None);

@@ -15,8 +15,8 @@ use super::attachment::{self, Parameters};
 use super::sequences::Known;
 use super::settings::APPLICATION;
 use super::{
-    credentials, effects, last_async_commit, libraries, major_upgrade, placeholders, prepared, read_only, readmission,
-    session, settings,
+    credentials, effects, last_async_commit, libraries, major_upgrade, password, placeholders, prepared, read_only,
+    readmission, session, settings,
 };
 use crate::binding::pg_sys;
 use crate::server::{errors, log_position, own_transaction};
@@ -78,6 +78,9 @@ pub(super) fn restore(previous: &Session<'_>) -> bool {
         Session::read(journal).expect("the conversion has written it")
     });
     require_same_data(&conversation, &kept);
+    if conversation.has_begun() {
+        password::verify(&kept, conversation.identity.role);
+    }
     if let Some(saved) = credentials::of(&kept).filter(|saved| Some(*saved) != credentials::of(previous)) {
         credentials::restore(saved);
     }

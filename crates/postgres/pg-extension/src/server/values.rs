@@ -1,4 +1,4 @@
-//! The arguments and results of the extensions' functions. Services use UTF-8, whatever the database's encoding is.
+//! The arguments and results of SQL functions. Texts are in UTF-8, whatever the database's encoding is.
 
 use std::ffi::{CStr, c_int};
 use std::ptr::null_mut;
