@@ -46,8 +46,8 @@ use crate::first_start::{ReplicationReset, UUID_FILE};
 use crate::flush::MysqlFlushes;
 use crate::maintenance::{activity, live_settings};
 use crate::replica::{self, MysqlReplica};
-use crate::server::Running;
 use crate::rsa_keys;
+use crate::server::Running;
 use crate::settings::{OWNED, Settings};
 use crate::{import, metadata, server_log};
 
@@ -108,7 +108,8 @@ impl MySql {
             kill_left_in(&folder.join(DATA), "an earlier MySQL")?;
         }
         let log_folder = folder.join(TEMPORARY).join(log_file::FOLDER);
-        let local = impersonate(|| Local::begin(folder, directory.clone(), self.config.local_encryption.disposable_key()))?;
+        let local =
+            impersonate(|| Local::begin(folder, directory.clone(), self.config.local_encryption.disposable_key()))?;
         impersonate(|| files::make(&log_folder))?;
         let mut file = make_file(&log_folder.join(FreshLog::NAME))?;
         file.write_all(&log.bytes)?;
@@ -311,7 +312,9 @@ impl Database for MySql {
             self.init_statements(restored.reset.as_ref()).map_err(failed)?,
         );
         (make_file(&init_file).and_then(|mut file| file.write_all(statements.as_bytes()))).map_err(failed)?;
-        command.arg(path_argument("init-file", &init_file)).envs(restored.local.key_variable());
+        command
+            .arg(path_argument("init-file", &init_file))
+            .envs(restored.local.key_variable());
         let old_keys = rsa_keys::files_in_old_volumes().map(str::as_bytes);
         let old_keys = Vec::from_iter(old_keys.filter(|path| restored.directory.borrow().find(path).is_some()));
         let builder = FlushBuilder::new((restored.directory, catalog), restored.ends);

@@ -14,7 +14,7 @@ use compute_innodb::binlog_names::ForkedBinlog;
 use compute_innodb::directory::Directory;
 use compute_innodb::options;
 use innodb_messages::DATA;
-use volume::{FirstStart, ForkKind};
+use volume::FirstStart;
 
 use crate::accounts::literal;
 use crate::config::{self, Config};
@@ -39,10 +39,13 @@ impl ReplicationReset {
         now_us: u64,
     ) -> ReplicationReset {
         let is_replica = directory.below(b"").any(|(path, _)| is_relay_log_index(path));
+        let binlog_name = settings
+            .binlog_name
+            .clone()
+            .filter(|_| first_start.kind.resets_binlog());
         ReplicationReset {
-            binlog: (settings.binlog_name.clone()).map(|name| ForkedBinlog::new(name, directory, first_start, now_us)),
-            // The settings of a clone or a restore already say whether it replicates.
-            stops_replica: first_start.kind == ForkKind::Backtrack && is_replica,
+            binlog: binlog_name.map(|name| ForkedBinlog::new(name, directory, first_start, now_us)),
+            stops_replica: first_start.kind.stops_replication() && is_replica,
         }
     }
 
@@ -79,7 +82,7 @@ impl ReplicationReset {
         });
         let of_replica = self.stops_replica.then(|| {
             format!(
-                "replication into this cluster is stopped, because it would apply the undone transactions again\n\
+                "replication into this cluster is stopped, because it would apply undone transactions again, or those that another region applies\n\
                  hint:  to resume it, check its position, run START REPLICA, and remove skip_replica_start from {FILE}"
             )
         });

@@ -47,7 +47,11 @@ fn load(config: &Config) -> io::Result<Vec<u8>> {
         read => return read,
     }
     let generated = generate(config)?;
-    let stored = (config.create_secret)(FILE, &generated).and_then(|()| read());
+    let created = config
+        .secrets
+        .iter()
+        .try_for_each(|secrets| secrets.create(FILE, &generated));
+    let stored = created.and_then(|()| read());
     Ok(stored.unwrap_or_else(|error| {
         tracing::warn!(%error, "rsa_keys.store: this server has keys of its own");
         generated

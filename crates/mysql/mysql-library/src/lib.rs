@@ -13,6 +13,7 @@
 //! | `server_bugs` | guards against the bugs of MySQL that lose or corrupt data |
 //! | `statements`, `replication` | the hooks around each statement, and what keeps readers equal to the writer |
 //! | `clients`, `logins`, `session_state` | the endpoint's clients, their authentication, and what they take to the next server |
+//! | `privileged_accounts` | which accounts a restricted master user cannot change |
 //! | `functions`, `aurora` | the SQL functions that call models and Lambda; Aurora's status variables and table |
 //! | `server`, `local_sessions` | MySQL as the shared parts see it, and SQL that runs without an account |
 //! | `thd`, `system_variables`, `tables`, `plugins` | sessions; settings; the kinds of tables; built-in plugins |
@@ -31,6 +32,7 @@ mod local_sessions;
 mod logins;
 mod names;
 mod plugins;
+mod privileged_accounts;
 mod refusals;
 mod replication;
 mod rsa_keys;
@@ -88,6 +90,7 @@ fn install(setup: &Setup) -> io::Result<()> {
     server_bugs::install()?;
     statements::install()?;
     logins::install()?;
+    privileged_accounts::install()?;
     replication::install(setup)?;
     commits::install(setup.role)?;
     accounting::install()

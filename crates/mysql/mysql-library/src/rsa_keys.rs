@@ -19,11 +19,14 @@ pub(crate) fn print_and_exit() -> io::Result<()> {
     unsafe {
         let key = try_function::<unsafe extern "C" fn() -> Object>(c"RSA_new")?();
         let exponent = try_function::<unsafe extern "C" fn() -> Object>(c"BN_new")?();
-        let output = try_function::<unsafe extern "C" fn(c_int, c_int) -> Object>(c"BIO_new_fd")?(libc::STDOUT_FILENO, 0);
+        let output =
+            try_function::<unsafe extern "C" fn(c_int, c_int) -> Object>(c"BIO_new_fd")?(libc::STDOUT_FILENO, 0);
         let set_word = try_function::<unsafe extern "C" fn(Object, c_ulong) -> c_int>(c"BN_set_word")?;
-        let generate = try_function::<unsafe extern "C" fn(Object, c_int, Object, Object) -> c_int>(c"RSA_generate_key_ex")?;
-        let write_private =
-            try_function::<unsafe extern "C" fn(Object, Object, Object, Object, c_int, Object, Object) -> c_int>(c"PEM_write_bio_RSAPrivateKey")?;
+        let generate =
+            try_function::<unsafe extern "C" fn(Object, c_int, Object, Object) -> c_int>(c"RSA_generate_key_ex")?;
+        let write_private = try_function::<
+            unsafe extern "C" fn(Object, Object, Object, Object, c_int, Object, Object) -> c_int,
+        >(c"PEM_write_bio_RSAPrivateKey")?;
         let write_public = try_function::<unsafe extern "C" fn(Object, Object) -> c_int>(c"PEM_write_bio_RSA_PUBKEY")?;
         let is_written = ![key, exponent, output].contains(&null_mut())
             && set_word(exponent, EXPONENT) == 1

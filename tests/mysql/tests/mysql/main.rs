@@ -7,6 +7,7 @@ mod engines;
 mod functions;
 mod hosts;
 mod kills;
+mod master_users;
 mod moving_in;
 mod operations;
 mod readers;

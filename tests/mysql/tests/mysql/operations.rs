@@ -10,12 +10,6 @@ const TABLE: &str = "CREATE DATABASE shop; USE shop; CREATE TABLE t (id INT PRIM
     ALTER TABLE t ADD KEY (body(99)); INSERT t VALUES (5000, ''); DELETE FROM t WHERE id = 5000";
 const NEXT_ID: &str = "INSERT shop.t (body) VALUES (''); SELECT LAST_INSERT_ID()";
 
-/// The URL in a command's output.
-fn endpoint(output: &str) -> Result<&str> {
-    (output.split_whitespace().find(|word| word.starts_with("mysql://")))
-        .with_context(|| format!("no endpoint in {output:?}"))
-}
-
 #[test]
 #[ignore = "repeats a scenario of MariaDB"]
 fn a_dropped_database_is_back_by_clone_backtrack_and_restore() -> Result<()> {
@@ -32,7 +26,7 @@ fn a_dropped_database_is_back_by_clone_backtrack_and_restore() -> Result<()> {
 
     for command in ["clone", "restore"] {
         let output = cluster.borealis(&[command, command, "--at", lsn])?;
-        let copy = endpoint(&output)?;
+        let copy = &cluster.printed_endpoint(&output)?;
         assert_eq!(checked(copy, "shop")?, before, "{command}");
         assert_eq!(
             sql(copy, &format!("{NEXT_ID}; SELECT @@event_scheduler"))?,
@@ -58,6 +52,7 @@ fn settings_are_reloaded_and_no_statement_locks_the_owner_out() -> Result<()> {
     for (text, reason) in [
         ("innodb-doublewrite = on", "is set by Borealis"),
         ("max_conections = 9", "max_conections"),
+        ("# Settings\rrequire_secure_transport = on\r", "carriage returns"),
     ] {
         std::fs::write(&file, text)?;
         let error = cluster.refusal(&["reload"])?;

@@ -1,6 +1,6 @@
 //! The administrator's account, and master users, which have either all privileges or those of Aurora's master user.
 //!
-//! MySQL itself keeps the latter from gaining more: it lacks `SYSTEM_USER`, and partial revokes protect the system databases.
+//! The latter cannot gain more: partial revokes protect the system databases, and the library protects the accounts with more privileges.
 //!
 //! Invariant: every function can be interrupted anywhere and repeated, and a restricted user cannot log in before it is restricted.
 
