@@ -18,7 +18,10 @@ const CONTINUED_NUMBER_MAX: u32 = 2_000_000_000;
 /// The number of a binlog or a relay log, if this path is like theirs.
 pub(crate) fn file_number(path: &[u8]) -> Option<u32> {
     let (name, number) = str::from_utf8(path).ok()?.rsplit_once('.')?;
-    number.parse().ok().filter(|_| !name.contains('/') && name != "aria_log")
+    number
+        .parse()
+        .ok()
+        .filter(|_| !name.contains('/') && name != "aria_log")
 }
 
 /// The highest number that a binlog file has had.
@@ -44,7 +47,7 @@ impl ForkedBinlog {
     /// For files with this name before their numbers.
     pub fn new(name: String, directory: &Directory, first_start: FirstStart, now_us: u64) -> ForkedBinlog {
         let by_clock = match first_start.kind {
-            ForkKind::Backtrack => 0,
+            ForkKind::Backtrack | ForkKind::Detachment => 0,
             _ => (now_us / 1_000_000).saturating_sub(NUMBERING_START_SECONDS),
         };
         ForkedBinlog {

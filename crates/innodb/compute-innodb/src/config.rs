@@ -8,6 +8,7 @@ use std::time::Duration;
 use compute::capacity::{CapacityFile, RangeMax};
 use compute::config::Readers;
 use compute::local_encryption::LocalEncryption;
+use compute::secrets::Secrets;
 
 use crate::options::InstanceSource;
 
@@ -31,9 +32,6 @@ pub const BINLOG_RETENTION: Duration = Duration::from_secs(10);
 /// Raises the event for rows that differ from the writer's. It takes the reason, and does not block.
 pub type ReportDifference = Arc<dyn Fn(&str) + Send + Sync>;
 
-/// Takes a path in the cluster's directory and its content. A file that exists stays as it is.
-pub type CreateSecret = Arc<dyn Fn(&str, &[u8]) -> io::Result<()> + Send + Sync>;
-
 /// What follows from the cluster's directory.
 #[derive(Clone)]
 pub struct Config<S> {
@@ -53,8 +51,8 @@ pub struct Config<S> {
     pub report_difference: ReportDifference,
     /// Whether the server's local files are encrypted.
     pub local_encryption: LocalEncryption,
-    /// Stores a secret of the cluster for all hosts.
-    pub create_secret: CreateSecret,
+    /// Where the cluster's secrets are stored. Only an instance process has that.
+    pub secrets: Option<Arc<dyn Secrets>>,
     /// Where the server listens: a loopback address,
     pub listen_address: String,
     /// and a port.

@@ -136,6 +136,12 @@ fn read_file(path: &Path, given: Option<&str>) -> Result<Option<Vec<u8>>, String
     if file.contains(&0) {
         return Err(format!("{} is no plain text: save it as UTF-8", path.display()));
     }
+    if file.contains(&b'\r') && !file.contains(&b'\n') {
+        return Err(format!(
+            "the lines of {} end with carriage returns only: save it with Unix line endings",
+            path.display()
+        ));
+    }
     Ok(Some(file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&file).to_vec()))
 }
 

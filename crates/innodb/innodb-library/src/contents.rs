@@ -85,7 +85,8 @@ unsafe extern "C" fn mmap64(
     handle: c_int,
     offset: i64,
 ) -> *mut c_void {
-    let has_its_bytes = matches!(Handle::of(handle), None | Some(Handle::Read)) && !encrypted_files::is_encrypted(handle);
+    let has_its_bytes =
+        matches!(Handle::of(handle), None | Some(Handle::Read)) && !encrypted_files::is_encrypted(handle);
     match has_its_bytes || flags & libc::MAP_ANONYMOUS != 0 {
         // SAFETY: the arguments are the caller's.
         true => unsafe { calls::mmap64(at, length, rights, flags, handle, offset) },

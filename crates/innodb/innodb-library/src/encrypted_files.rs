@@ -82,11 +82,20 @@ pub fn open(flags: c_int, call: impl FnOnce(c_int) -> Result<c_int>) -> Result<c
 /// The inode number identifies the file, also after a rename and in the instance process.
 fn note(handle: c_int, appends: bool) -> Result<c_int> {
     let noted = fstat(borrowed(handle)).and_then(|status| match FileType::from_raw_mode(status.st_mode) {
-        FileType::RegularFile => FILES.insert(handle, OpenFile { id: status.st_ino, appends }),
+        FileType::RegularFile => FILES.insert(
+            handle,
+            OpenFile {
+                id: status.st_ino,
+                appends,
+            },
+        ),
         _ => Ok(()),
     });
-    // SAFETY: nothing else has the descriptor yet.
-    noted.map(|()| handle).inspect_err(|_| _ = unsafe { calls::close(handle) })
+    if noted.is_err() {
+        // SAFETY: nothing else has the descriptor yet.
+        let _ = unsafe { calls::close(handle) };
+    }
+    noted.map(|()| handle)
 }
 
 /// Precedes the closing of any descriptor.
@@ -106,7 +115,9 @@ pub(crate) fn move_into_memory(handle: c_int) -> Result<()> {
         return Ok(());
     };
     let mut copy = File::from(memfd_create("decrypted", MemfdFlags::CLOEXEC)?);
-    io::copy(&mut file, &mut copy).and_then(|_| copy.rewind()).map_err(|error| errno_of(&error))?;
+    io::copy(&mut file, &mut copy)
+        .and_then(|_| copy.rewind())
+        .map_err(|error| errno_of(&error))?;
     forget(handle);
     // SAFETY: both descriptors are open, and the caller owns the second one.
     checked(unsafe { libc::dup3(copy.as_raw_fd(), handle, libc::O_CLOEXEC) }).map(drop)
@@ -124,7 +135,9 @@ pub unsafe fn pread64(handle: c_int, into: *mut c_void, count: usize, offset: i6
     // SAFETY: the caller lends this many bytes.
     unsafe {
         match find(handle).filter(|_| count != 0) {
-            Some((file, _)) => returned(offset_of(offset).and_then(|at| file.pread(from_raw_parts_mut(into.cast(), count), at))),
+            Some((file, _)) => {
+                returned(offset_of(offset).and_then(|at| file.pread(from_raw_parts_mut(into.cast(), count), at)))
+            }
             None => calls::pread64(handle, into, count, offset),
         }
     }
@@ -136,7 +149,9 @@ pub unsafe fn pwrite64(handle: c_int, bytes: *const c_void, count: usize, offset
     // SAFETY: the caller lends this many bytes.
     unsafe {
         match find(handle).filter(|_| count != 0) {
-            Some((file, _)) => returned(offset_of(offset).and_then(|at| file.pwrite(from_raw_parts(bytes.cast(), count), at))),
+            Some((file, _)) => {
+                returned(offset_of(offset).and_then(|at| file.pwrite(from_raw_parts(bytes.cast(), count), at)))
+            }
             None => calls::pwrite64(handle, bytes, count, offset),
         }
     }
@@ -208,7 +223,10 @@ unsafe extern "C" fn dup(handle: c_int) -> c_int {
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mkostemp64(template: *mut c_char, flags: c_int) -> c_int {
     // SAFETY: the arguments are the caller's.
-    told(open(flags, |flags| checked(unsafe { calls::mkostemp64(template, flags) })), -1)
+    told(
+        open(flags, |flags| checked(unsafe { calls::mkostemp64(template, flags) })),
+        -1,
+    )
 }
 
 #[unsafe(no_mangle)]

@@ -111,7 +111,13 @@ impl MariaDb {
             kill_left_in(&folder.join(DATA), "an earlier MariaDB")
                 .map_err(|error| broken("end an earlier MariaDB", &error))?;
         }
-        let local = impersonate(|| Local::begin(&folder, directory.clone(), self.config.local_encryption.disposable_key()));
+        let local = impersonate(|| {
+            Local::begin(
+                &folder,
+                directory.clone(),
+                self.config.local_encryption.disposable_key(),
+            )
+        });
         let local = local.and_then(|local| Ok((local, FreshLog::create(&folder, directory.clone(), log)?)));
         local.map_err(|error| broken("write the data directory", &error))
     }
@@ -346,7 +352,9 @@ impl Database for MariaDb {
         let mut command = self
             .command(restored.log, &restored.settings, &restored.reset, role, restored.volume)
             .map_err(failed)?;
-        command.args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments)).envs(key);
+        command
+            .args(restored.binlog.iter().flat_map(|binlog| &binlog.arguments))
+            .envs(key);
         let upgrade = is_upgrade.then(|| UpgradeRun::prepare(&mut command, self.config.server.major, &folder));
         let upgrade = upgrade.transpose().map_err(failed)?;
         let process = ServerProcess::start(command, &folder, server_log::forward).map_err(failed)?;

@@ -55,14 +55,17 @@ impl ReplicationReset {
         };
         let sources = &settings.master_info_file;
         let is_replica = sources.contains('/') || has_content(sources) || has_content(&format!("multi-{sources}"));
+        let binlog_name = settings
+            .binlog_name
+            .clone()
+            .filter(|_| first_start.kind.resets_binlog());
         ReplicationReset {
-            binlog: settings.binlog_name.clone().map(|name| BinlogReset {
+            binlog: binlog_name.map(|name| BinlogReset {
                 files: ForkedBinlog::new(name, directory, first_start, now_us),
                 now_us,
                 skips_sequence: is_backtrack && !is_replica,
             }),
-            // The settings of a clone or a restore already say whether it replicates.
-            stops_replica: is_backtrack && is_replica,
+            stops_replica: first_start.kind.stops_replication() && is_replica,
         }
     }
 
@@ -122,7 +125,7 @@ impl ReplicationReset {
         }
         if self.stops_replica {
             notices.push(format!(
-                "replication into this cluster is stopped, because it would apply the undone transactions again\n\
+                "replication into this cluster is stopped, because it would apply undone transactions again, or those that another region applies\n\
                  hint:  to resume it, check its position, run START ALL SLAVES, and remove skip_slave_start from {FILE}"
             ));
         }

@@ -13,7 +13,14 @@ use crate::setup;
 
 /// A memory allocator may call it before the library is initialized, so it makes the system call itself.
 #[unsafe(no_mangle)]
-unsafe extern "C" fn mmap(at: *mut c_void, length: usize, rights: c_int, flags: c_int, handle: c_int, offset: i64) -> *mut c_void {
+unsafe extern "C" fn mmap(
+    at: *mut c_void,
+    length: usize,
+    rights: c_int,
+    flags: c_int,
+    handle: c_int,
+    offset: i64,
+) -> *mut c_void {
     let is_write_set = flags & libc::MAP_ANONYMOUS == 0
         && setup::role() == Some(Role::OneOfSeveralWriters)
         && std::fs::read_link(format!("/proc/self/fd/{handle}")).is_ok_and(|path| encrypted_files::is_temporary(&path));

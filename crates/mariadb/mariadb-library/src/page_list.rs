@@ -49,7 +49,9 @@ unsafe fn open(path: *const c_char, mode: *const c_char) -> Option<*mut FILE> {
     unsafe {
         let (instance, name) = within(libc::AT_FDCWD, path)?;
         let opened = match (name.as_slice(), mode.read().cast_unsigned()) {
-            (LIST, b'r') => instance.prepare(LIST, Need::Bytes).and_then(|_| names::open_plain_stream(path, mode)),
+            (LIST, b'r') => instance
+                .prepare(LIST, Need::Bytes)
+                .and_then(|_| names::open_plain_stream(path, mode)),
             (NEXT_LIST, b'w') => {
                 let file = File::create(OsStr::from_bytes(CStr::from_ptr(path).to_bytes()));
                 let functions = StreamFunctions {

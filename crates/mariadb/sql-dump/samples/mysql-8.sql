@@ -96,7 +96,7 @@ CREATE TABLE `files` (
   `path` text COLLATE utf8mb4_bin,
   `content` blob,
   PRIMARY KEY (`id`),
-  FULLTEXT KEY `path` (`path`) /*!50100 WITH PARSER `ngram` */ 
+  FULLTEXT KEY `path` (`path`)
 ) ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin ROW_FORMAT=COMPRESSED KEY_BLOCK_SIZE=8;
 /*!40101 SET character_set_client = @saved_cs_client */;
 

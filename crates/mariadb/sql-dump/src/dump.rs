@@ -41,6 +41,7 @@ pub struct Step<'a> {
 #[derive(Default)]
 struct Session {
     server: Server,
+    is_cluster_encrypted: bool,
     target: Option<String>,
     database: String,
     variables: Variables,
@@ -59,6 +60,12 @@ impl<R: Read> Dump<R> {
                 ..Session::default()
             },
         }
+    }
+
+    /// Accepts tables that ask for encryption if the whole cluster is encrypted.
+    pub fn for_encrypted_cluster(mut self, is_encrypted: bool) -> Dump<R> {
+        self.session.is_cluster_encrypted = is_encrypted;
+        self
     }
 
     /// Passes each statement to `run`, up to the first error. `run` may add its own findings to the report.
@@ -160,6 +167,7 @@ impl Session {
                 report: &mut self.report,
                 name,
                 server: self.server,
+                is_cluster_encrypted: self.is_cluster_encrypted,
             };
             match (table.statement.is(kind, "TABLE"), table.statement.is(0, "CREATE")) {
                 (true, true) => {
@@ -174,7 +182,9 @@ impl Session {
             }
         }
         for (at, clause) in Vec::from_iter(statement.all().filter_map(|at| Some((at, statement.mysql_clause(at)?)))) {
-            if clause.contains("ENCRYPTION") && (is_for_mariadb || clause.ends_with('Y')) {
+            if clause.contains("ENCRYPTION") && clause.ends_with('Y') && !self.is_cluster_encrypted {
+                return Err(Problem::Encryption);
+            } else if clause.contains("ENCRYPTION") && (is_for_mariadb || clause.ends_with('Y')) {
                 self.report.skip(&clause, ENCRYPTION_ADVICE);
                 if !is_for_mariadb {
                     statement.remove(at..at + 1);

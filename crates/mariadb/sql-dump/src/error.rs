@@ -38,6 +38,10 @@ pub enum Problem {
     UniqueExpression(String),
     #[error("MariaDB would change a string in an expression of the table {0}")]
     Literal(String),
+    #[error("MariaDB has no full-text parser {0}, so searches would find other rows")]
+    Parser(String),
+    #[error("the dump asks for encryption, but the cluster is not encrypted")]
+    Encryption,
 }
 
 impl Problem {
@@ -56,6 +60,8 @@ impl Problem {
             Problem::OtherDatabase(_) => "leave out --database, or make the dump without --databases",
             Problem::SystemDatabase(_) => "name another database",
             Problem::Literal(_) => "in the dump, write strings such as _utf8mb4'é' as CONVERT(x'C3A9' USING utf8mb4)",
+            Problem::Parser(_) => "import into a MySQL cluster, or remove WITH PARSER from the dump",
+            Problem::Encryption => "run `borealis encryption on` first, or remove that clause from the dump",
             Problem::UniqueExpression(_) => {
                 "in the dump, add a column `AS (expression) VIRTUAL INVISIBLE`, and make the index on that column"
             }

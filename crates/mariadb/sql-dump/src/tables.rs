@@ -17,7 +17,7 @@ const SKIPPED_OPTIONS: [(&str, &str); 4] = [
     ("TABLESPACE", "each table has its own tablespace"),
     (OPTIONS_OF_MYSQL, "MariaDB has no such option"),
 ];
-pub(crate) const ENCRYPTION_ADVICE: &str = "`borealis encryption` encrypts the whole volume";
+pub(crate) const ENCRYPTION_ADVICE: &str = "encryption applies to a whole cluster";
 
 /// The definition of one table.
 pub(crate) struct Table<'s, 'a> {
@@ -26,6 +26,7 @@ pub(crate) struct Table<'s, 'a> {
     /// The token with its name.
     pub(crate) name: usize,
     pub(crate) server: Server,
+    pub(crate) is_cluster_encrypted: bool,
 }
 
 impl Table<'_, '_> {
@@ -43,8 +44,7 @@ impl Table<'_, '_> {
             .statement
             .find(options.clone(), "SELECT|AS|LIKE|;")
             .unwrap_or(options.end);
-        self.adapt_options(options);
-        Ok(())
+        self.adapt_options(options)
     }
 
     pub(crate) fn adapt_alteration(&mut self) -> Result<(), Problem> {
@@ -57,18 +57,19 @@ impl Table<'_, '_> {
                 .is(item.start, "ADD|MODIFY|CHANGE|DROP|RENAME|ALTER|DISCARD|IMPORT")
             {
                 true => self.adapt_item(item.clone(), &[])?,
-                false => self.adapt_options(item.clone()),
+                false => self.adapt_options(item.clone())?,
             }
         }
         self.statement.close_gaps(&items);
         Ok(())
     }
 
-    fn adapt_options(&mut self, range: Range<usize>) {
+    fn adapt_options(&mut self, range: Range<usize>) -> Result<(), Problem> {
         let Table {
             statement,
             report,
             server,
+            is_cluster_encrypted,
             ..
         } = self;
         let is_for_mariadb = *server == Server::Mariadb;
@@ -85,12 +86,13 @@ impl Table<'_, '_> {
                 && statement.is(at, "WITH PARSER")
                 && is_one_of(statement.value(at + 2), "ngram|mecab")
             {
-                let clause = format!("WITH PARSER {}", statement.value(at + 2));
-                report.skip(
-                    &clause,
-                    "the full-text index finds only words that are separated by spaces or punctuation",
-                );
-                statement.remove(at..at + 3);
+                return Err(Problem::Parser(statement.value(at + 2).to_string()));
+            } else if is_option
+                && !*is_cluster_encrypted
+                && is_one_of(&name, "ENCRYPTION|ENCRYPTED")
+                && is_one_of(statement.value(value), "Y|YES")
+            {
+                return Err(Problem::Encryption);
             } else if is_option
                 && (is_for_mariadb || !is_one_of(&name, OPTIONS_OF_MYSQL))
                 && let Some((_, reason)) = SKIPPED_OPTIONS.iter().find(|(names, _)| is_one_of(&name, names))
@@ -99,6 +101,7 @@ impl Table<'_, '_> {
                 statement.remove(at..value + 1);
             }
         }
+        Ok(())
     }
 
     /// Adapts a column, an index or a constraint. `siblings` are all of them, if the statement has them.
@@ -106,7 +109,7 @@ impl Table<'_, '_> {
         if self.server == Server::Mysql {
             // An index may have a `KEY_BLOCK_SIZE`.
             if self.statement.is(self.statement.after(item.start, "ADD"), INDEX_WORDS) {
-                self.adapt_options(item);
+                self.adapt_options(item)?;
             }
             return Ok(());
         }
@@ -164,7 +167,7 @@ impl Table<'_, '_> {
         let Some(list) = opening.and_then(|at| self.statement.enclosed(at)) else {
             return Ok(());
         };
-        self.adapt_options(list.end + 1..item.end);
+        self.adapt_options(list.end + 1..item.end)?;
         let (name, parts) = (list.start - 2, self.statement.items(list));
         let expressions = Vec::from_iter(parts.iter().filter_map(|part| self.statement.enclosed(part.start)));
         if expressions.is_empty() {

@@ -120,3 +120,22 @@ fn a_dump_that_is_cut_after_any_line_is_refused() {
         );
     }
 }
+
+#[test]
+fn a_clause_that_changes_results_or_protection_is_never_dropped() {
+    let problem = |dump: &str| read(dump.as_bytes(), Some("d")).unwrap_err().problem;
+    let ngram = "CREATE TABLE t (a text, FULLTEXT KEY k (a) /*!50100 WITH PARSER `ngram` */ );";
+    assert!(matches!(problem(ngram), Problem::Parser(name) if name == "ngram"));
+    for dump in [
+        "CREATE TABLE t (a int) ENCRYPTION='Y';",
+        "CREATE TABLE t (a int) ENGINE=InnoDB /*!80016 ENCRYPTION='Y' */;",
+        "CREATE TABLE t (a int) `ENCRYPTED`=YES;",
+        "ALTER TABLE t ENCRYPTION = 'y';",
+        "CREATE DATABASE d /*!80016 DEFAULT ENCRYPTION='Y' */;",
+    ] {
+        assert!(matches!(problem(dump), Problem::Encryption), "{dump}");
+        let into_encrypted = Dump::new(dump.as_bytes(), crate::Server::Mysql, None, 4096).for_encrypted_cluster(true);
+        let report = into_encrypted.read(|_, _| Ok::<(), DumpError>(())).unwrap();
+        assert_eq!(report.findings().len(), 1, "{dump}");
+    }
+}

@@ -4,8 +4,8 @@
 //! have committed. So every event keeps its place, and those that delimit transactions keep their content.
 
 use super::{
-    CHECKSUM_BYTES, FLAGS_AT, FORMAT_DESCRIPTION, GTID, HEADER_BYTES, IGNORABLE, IGNORABLE_FLAG, KIND_AT, LENGTH, MAGIC, MYSQL_GTIDS,
-    QUERY, XA_PREPARE, XID, statement, statement_at,
+    CHECKSUM_BYTES, FLAGS_AT, FORMAT_DESCRIPTION, GTID, HEADER_BYTES, IGNORABLE, IGNORABLE_FLAG, KIND_AT, LENGTH,
+    MAGIC, MYSQL_GTIDS, QUERY, XA_PREPARE, XID, statement, statement_at,
 };
 
 /// Stop, rotate, incident and previous GTIDs; MariaDB's binlog checkpoint and GTID list.
@@ -143,19 +143,34 @@ mod tests {
         let file = |flags, rows: Vec<u8>, statement: Vec<u8>, rest: &[u8]| {
             let start = [MAGIC.to_vec(), event(FORMAT_DESCRIPTION, flags, &[1]), query("BEGIN")];
             let incomplete = [&event(30, 0, b"secret")[..HEADER_BYTES], rest].concat();
-            [&start[..], &[rows, event(XID, 0, b"12345678"), statement, incomplete]].concat().concat()
+            [&start[..], &[rows, event(XID, 0, b"12345678"), statement, incomplete]]
+                .concat()
+                .concat()
         };
         let original = |flags| file(flags, event(30, 0, b"secret"), query("CREATE USER"), b"secr");
         for piece_bytes in [4, 7, 50, 1000] {
-            let expected = file(0, event(IGNORABLE, IGNORABLE_FLAG, &[0; 6]), query("           "), &[0; 4]);
+            let expected = file(
+                0,
+                event(IGNORABLE, IGNORABLE_FLAG, &[0; 6]),
+                query("           "),
+                &[0; 4],
+            );
             assert_eq!(redacted(original(0), piece_bytes), expected);
-            let expected = file(RELAY_LOG_FLAG, event(UNKNOWN, 0, &[0; 6]), event(UNKNOWN, 0, &[0; 25]), &[0; 4]);
+            let expected = file(
+                RELAY_LOG_FLAG,
+                event(UNKNOWN, 0, &[0; 6]),
+                event(UNKNOWN, 0, &[0; 25]),
+                &[0; 4],
+            );
             assert_eq!(redacted(original(RELAY_LOG_FLAG), piece_bytes), expected);
         }
     }
 
     #[test]
     fn another_file_with_such_a_name_is_unchanged() {
-        assert_eq!(redacted(b"some rows of a user".repeat(9), 8), b"some rows of a user".repeat(9));
+        assert_eq!(
+            redacted(b"some rows of a user".repeat(9), 8),
+            b"some rows of a user".repeat(9)
+        );
     }
 }
