@@ -52,6 +52,10 @@ fn members_refuse_with_reasons_and_leave_as_standalone_clusters() -> Result<()> 
     hosts::isolated(|network| {
         let (regions, [us, eu]) = Regions::start(network, &["--readers", "0"], &["--headless"])?;
         us.sql("CREATE TABLE notes AS SELECT 1 AS n")?;
+        us.sql(
+            "CREATE SUBSCRIPTION feed CONNECTION 'host=/nowhere' PUBLICATION orders WITH (connect = false);
+             ALTER SUBSCRIPTION feed ENABLE",
+        )?;
         eu.wait_until_caught_up(&us)?;
         for region in [&us, &eu] {
             wait_for_health(region, "healthy", "")?;
@@ -90,6 +94,8 @@ fn members_refuse_with_reasons_and_leave_as_standalone_clusters() -> Result<()> 
             region.sql("UPDATE notes SET n = n + 1")?;
             assert_eq!(region.sql("SELECT n FROM notes")?, "2");
         }
+        let is_subscribed = |region: &Region| region.sql("SELECT subenabled FROM pg_subscription");
+        assert_eq!([is_subscribed(&us)?, is_subscribed(&eu)?], ["t", "f"]);
         assert!(run(&us, "events")?.to_string().contains("remove region eu"));
         Ok(())
     })

@@ -96,7 +96,9 @@ impl DataKey {
 
 fn expand(derivation: &Prk, label: &str) -> [u8; KEY_BYTES] {
     let (info, mut derived) = ([b"borealis ", label.as_bytes()], [0; KEY_BYTES]);
-    let filled = derivation.expand(&info, HKDF_SHA256).and_then(|expanded| expanded.fill(&mut derived));
+    let filled = derivation
+        .expand(&info, HKDF_SHA256)
+        .and_then(|expanded| expanded.fill(&mut derived));
     filled.expect("a key is as long as one hash");
     derived
 }

@@ -54,7 +54,9 @@ impl Descriptors {
     /// Notes an encrypted file.
     pub fn insert(&self, descriptor: c_int, file: OpenFile) -> Result<()> {
         let word = IS_ENCRYPTED | if file.appends { APPENDS } else { 0 } | file.id & ID_BITS;
-        self.slot(descriptor).ok_or(Errno::MFILE)?.store(word, Ordering::Release);
+        self.slot(descriptor)
+            .ok_or(Errno::MFILE)?
+            .store(word, Ordering::Release);
         Ok(())
     }
 

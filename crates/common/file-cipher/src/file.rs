@@ -77,15 +77,24 @@ impl<F: AsFd> EncryptedFile<F> {
         let length = self.length()?;
         if length < wanted {
             // A hole cannot be a partial block.
-            let zeros_from = if wanted % BLOCK == 0 { wanted } else { block_start(wanted).max(length) };
+            let zeros_from = if wanted.is_multiple_of(BLOCK) {
+                wanted
+            } else {
+                block_start(wanted).max(length)
+            };
             self.complete_tail(length, block_start(zeros_from))?;
-            self.write_blocks(&[0; BLOCK_BYTES][..(wanted - zeros_from) as usize], zeros_from, self.length()?)?;
+            self.write_blocks(
+                &[0; BLOCK_BYTES][..(wanted - zeros_from) as usize],
+                zeros_from,
+                self.length()?,
+            )?;
             return ftruncate(&self.file, wanted);
         }
         let mut last = [0; BLOCK_BYTES];
         self.read_blocks(&mut last, block_start(wanted))?;
         ftruncate(&self.file, wanted)?;
-        self.store(&mut last[..(wanted % BLOCK) as usize], block_start(wanted)).map(drop)
+        self.store(&mut last[..(wanted % BLOCK) as usize], block_start(wanted))
+            .map(drop)
     }
 
     fn write_blocks(&self, bytes: &[u8], offset: u64, length: u64) -> Result<usize> {
@@ -94,7 +103,10 @@ impl<F: AsFd> EncryptedFile<F> {
         }
         let (start, end) = (block_start(offset), offset + bytes.len() as u64);
         self.complete_tail(length, start)?;
-        let (skipped, stop) = ((offset - start) as usize, end.next_multiple_of(BLOCK).min(end.max(length)));
+        let (skipped, stop) = (
+            (offset - start) as usize,
+            end.next_multiple_of(BLOCK).min(end.max(length)),
+        );
         let mut blocks = vec![0; (end - start).next_multiple_of(BLOCK) as usize];
         if skipped != 0 {
             self.read_blocks(&mut blocks[..BLOCK_BYTES], start)?;
@@ -113,7 +125,7 @@ impl<F: AsFd> EncryptedFile<F> {
 
     /// Pads a partial last block that lies before `next`, where the file is about to continue.
     fn complete_tail(&self, length: u64, next: u64) -> Result<()> {
-        if length % BLOCK != 0 && length < next {
+        if !length.is_multiple_of(BLOCK) && length < next {
             let mut last = [0; BLOCK_BYTES];
             self.read_blocks(&mut last, block_start(length))?;
             self.store(&mut last, block_start(length))?;

@@ -33,7 +33,11 @@ impl FileKey {
     pub fn generate() -> FileKey {
         let mut secret = [0; FILE_KEY_BYTES];
         let filled = getrandom(&mut secret, GetRandomFlags::empty());
-        assert_eq!(filled, Ok(FILE_KEY_BYTES), "getrandom fills 256 bytes once the kernel has booted");
+        assert_eq!(
+            filled,
+            Ok(FILE_KEY_BYTES),
+            "getrandom fills 256 bytes once the kernel has booted"
+        );
         FileKey::from_secret(secret)
     }
 
@@ -54,7 +58,9 @@ impl FileKey {
 
     /// The key in such a word.
     pub fn decode(word: &str) -> Option<FileKey> {
-        Some(FileKey::from_secret(BASE64_STANDARD.decode(word).ok()?.try_into().ok()?))
+        Some(FileKey::from_secret(
+            BASE64_STANDARD.decode(word).ok()?.try_into().ok()?,
+        ))
     }
 
     /// Encrypts or decrypts bytes at any offset in counter mode. A byte does not depend on its neighbors, so another process may read
@@ -104,7 +110,9 @@ impl FileKey {
     /// Encrypts consecutive numbers of a file.
     fn fill(&self, file: u64, first: u64, blocks: &mut [Block]) {
         for (block, index) in blocks.iter_mut().zip(0..BATCH_BLOCKS as u64) {
-            *block = (u128::from(file & ID_BITS) << 64 | u128::from(first.wrapping_add(index))).to_le_bytes().into();
+            *block = (u128::from(file & ID_BITS) << 64 | u128::from(first.wrapping_add(index)))
+                .to_le_bytes()
+                .into();
         }
         self.0.tweak.encrypt_blocks(blocks);
     }

@@ -91,7 +91,10 @@ fn the_ciphertext_is_xts_with_a_tail_in_counter_mode() {
     let file = empty_file(5);
     file.pwrite_all(&[b'a'; 36], 0).unwrap();
     let hexadecimal = String::from_iter(stored(&file).iter().map(|byte| format!("{byte:02x}")));
-    assert_eq!(hexadecimal, "32c83582f7ea4be2714bffcde2f5d328f242a897add45620ae6283ccc8655c955926be50");
+    assert_eq!(
+        hexadecimal,
+        "32c83582f7ea4be2714bffcde2f5d328f242a897add45620ae6283ccc8655c955926be50"
+    );
 }
 
 #[test]

@@ -94,6 +94,7 @@ mod sampling;
 pub mod saved_volume;
 mod scan_link;
 mod scans;
+pub mod secrets;
 pub mod server_log;
 mod shipping;
 pub mod slots;

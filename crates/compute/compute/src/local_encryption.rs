@@ -43,6 +43,7 @@ impl LocalEncryption {
     /// The keys from which those of files that outlive a server are derived.
     pub fn data_keys(&self) -> io::Result<KeySet> {
         let keys = self.0.as_ref();
-        keys.ok_or_else(|| io::Error::other("the cluster is not encrypted"))?.get()
+        keys.ok_or_else(|| io::Error::other("the cluster is not encrypted"))?
+            .get()
     }
 }

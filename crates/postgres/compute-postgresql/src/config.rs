@@ -131,6 +131,9 @@ pub struct InstanceConfig {
     /// Whether its servers' files are encrypted. Not a setting.
     #[serde(skip)]
     pub local_encryption: LocalEncryption,
+    /// Where the cluster's secrets are stored. Not a setting.
+    #[serde(skip)]
+    pub secrets: Option<std::sync::Arc<dyn compute::secrets::Secrets>>,
     /// When the cluster pauses. Not a setting.
     #[serde(skip)]
     pub pause_policy: PausePolicy,

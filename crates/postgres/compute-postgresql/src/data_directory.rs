@@ -35,7 +35,13 @@ pub(crate) fn write<'a>(
     let keys = ServerKeys::generate(&config.local_encryption);
     let unlogged_key = keys.as_ref().map(ServerKeys::unlogged);
     let unlogged_lsn = inheritance::take(config, volume, last, &bootstrap.unlogged, unlogged_key.as_ref())?;
-    fill(config, (bootstrap, keys), locations, unlogged_lsn, MemorySettings::of(config, 1))
+    fill(
+        config,
+        (bootstrap, keys),
+        locations,
+        unlogged_lsn,
+        MemorySettings::of(config, 1),
+    )
 }
 
 /// The same for a reader, which keeps nothing of its own.
@@ -92,7 +98,14 @@ fn fill<'a>(
     memory: MemorySettings,
 ) -> Result<Option<ServerKeys>, DirectoryError> {
     let data = config.data_directory();
-    impersonate(|| write_files(&data, (bootstrap, keys.as_ref().map(|keys| &keys.local)), locations, unlogged_lsn))?;
+    impersonate(|| {
+        write_files(
+            &data,
+            (bootstrap, keys.as_ref().map(|keys| &keys.local)),
+            locations,
+            unlogged_lsn,
+        )
+    })?;
     let managed = config.latest_managed();
     note_starting_class(managed.usable_bytes());
     user_settings::refer(&config.directory, &data, &default_settings(config, memory), &managed).map(|()| keys)
@@ -139,7 +152,12 @@ fn write_files<'a>(
 }
 
 fn write_file(path: &Path, bytes: &[u8], encryption: Option<(&LocalKeys, LocalFile)>) -> io::Result<()> {
-    let mut file = File::options().read(true).write(true).create(true).truncate(true).open(path)?;
+    let mut file = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .open(path)?;
     match encryption {
         Some((keys, id)) => Ok(keys.open(id, file).pwrite_all(bytes, 0)?),
         None => file.write_all(bytes),

@@ -41,7 +41,7 @@ impl Subscriptions {
     ) -> Result<Subscriptions, Ended> {
         let is_origin = |name: &String| matches!(Blob::parse(name), Some(Blob::Origin { .. }));
         match first_start.map(|first_start| first_start.kind) {
-            Some(ForkKind::Backtrack | ForkKind::Copy) => {
+            Some(ForkKind::Backtrack | ForkKind::Copy | ForkKind::Detachment) => {
                 impersonate(|| fs::write(data.join(DISABLE_SUBSCRIPTIONS_FILE), ""))
                     .map(|()| Subscriptions::Disabled)
                     .map_err(|error| broken(DISABLE_SUBSCRIPTIONS_FILE, &error))

@@ -10,14 +10,15 @@
 //!   PostgreSQL is about to start, and never again: a start that breaks off before costs nothing, wherever that is.
 //! - Nobody works in a directory whose note holds: the history would have gone on.
 
+mod files;
+
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use compute::discarded::{Discarded, is_discarded};
-use compute::files::{DirectoryError, at, make, remove, replace};
+use compute::files::{DirectoryError, at, remove, replace};
 use compute::local_encryption::LocalEncryption;
 use encryption::KeyId;
 use pg_datadir::fate::{self, Fate};
@@ -27,7 +28,8 @@ use supervision::working_for;
 use units::{Epoch, Lsn, Position, VolumeId};
 
 use crate::config::InstanceConfig;
-use crate::unlogged_key::{self, UnloggedKey};
+use crate::unlogged_key::UnloggedKey;
+use files::{change_key, copy_strangers, keep_only, sync_what_stays};
 
 /// The note, in the data directory.
 const NOTE: &str = "borealis_reign.json";
@@ -68,7 +70,9 @@ struct End {
 
 impl End {
     fn key(&self, encryption: &LocalEncryption) -> io::Result<Option<UnloggedKey>> {
-        self.data_key.map(|source| UnloggedKey::of(encryption, source)).transpose()
+        self.data_key
+            .map(|source| UnloggedKey::of(encryption, source))
+            .transpose()
     }
 }
 
@@ -97,10 +101,6 @@ impl Note {
 fn boot() -> Option<String> {
     let id = fs::read_to_string(BOOT).ok()?;
     Some(id.trim().to_owned())
-}
-
-fn sync(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 /// The unlogged relations of a data directory.
@@ -155,7 +155,11 @@ pub(crate) fn take(
     let (lsn, source) = (Lsn::from_raw(end.unlogged_lsn), key.and_then(|key| key.source));
     if end.data_key != source || source.is_none() && key.is_some() {
         let stored = end.key(&config.local_encryption);
-        let stored = if unlogged.is_empty() { None } else { stored.map_err(at(&data))? };
+        let stored = if unlogged.is_empty() {
+            None
+        } else {
+            stored.map_err(at(&data))?
+        };
         // A crash in between must leave no note that holds.
         note_writer_epoch(config, volume, last.epoch)?;
         impersonate(|| change_key(&data, unlogged, stored.as_ref(), key))?;
@@ -164,26 +168,6 @@ pub(crate) fn take(
         }
     }
     Ok(Some(lsn))
-}
-
-/// Rewrites the unlogged relations with another key, and syncs them.
-fn change_key(
-    data: &Path,
-    unlogged: &BTreeSet<String>,
-    from: Option<&UnloggedKey>,
-    to: Option<&UnloggedKey>,
-) -> Result<(), DirectoryError> {
-    let folders = BTreeSet::from_iter(unlogged.iter().filter_map(|first| Some(first.rsplit_once('/')?.0)));
-    for folder in folders.into_iter().filter(|folder| data.join(folder).is_dir()) {
-        for (name, _) in list(data, folder)? {
-            if fate::of(&name, unlogged) == Fate::StaysInOrder {
-                let file = data.join(&name);
-                let changed = unlogged_key::copy(&name, (data, from), (data, to));
-                changed.and_then(|()| sync(&file)).map_err(at(&file))?;
-            }
-        }
-    }
-    Ok(())
 }
 
 /// Makes room for a reader's bootstrap data directory. It gets copies of the files that people put into the writer's data directory, such
@@ -380,118 +364,6 @@ fn remove_when_left(mut directories: Vec<PathBuf>) {
         });
         std::thread::sleep(PAUSE);
     }
-}
-
-/// What a folder holds: each with its path relative to the data directory, and whether it is a folder itself. Links are files.
-fn list(data: &Path, folder: &str) -> Result<Vec<(String, bool)>, DirectoryError> {
-    let absolute = data.join(folder);
-    let mut found = Vec::new();
-    for entry in fs::read_dir(&absolute).map_err(at(&absolute))? {
-        let entry = entry.map_err(at(&absolute))?;
-        let name = entry.file_name();
-        let name = name.to_string_lossy();
-        let path = if folder.is_empty() {
-            name.into_owned()
-        } else {
-            format!("{folder}/{name}")
-        };
-        found.push((path, entry.file_type().map_err(at(&absolute))?.is_dir()));
-    }
-    Ok(found)
-}
-
-/// Leaves a data directory that contains only what stays.
-fn keep_only(data: &Path, stays: &dyn Fn(&str) -> bool) -> Result<(), DirectoryError> {
-    impersonate(|| {
-        make(data)?;
-        let mut discarded = Discarded::of(data)?;
-        clear(data, "", stays, &mut discarded)?;
-        discarded.remove()
-    })
-}
-
-/// Discards every file that does not stay, and every folder of PostgreSQL's own that is empty then.
-fn clear(
-    data: &Path,
-    folder: &str,
-    stays: &dyn Fn(&str) -> bool,
-    discarded: &mut Discarded,
-) -> Result<(), DirectoryError> {
-    for (path, is_folder) in list(data, folder)? {
-        let absolute = data.join(&path);
-        if is_discarded(&path) {
-            continue;
-        }
-        if !is_folder && stays(&path) {
-            continue;
-        }
-        if !is_folder || fate::is_disposable(&path) {
-            discarded.add(&absolute)?;
-            continue;
-        }
-        clear(data, &path, stays, discarded)?;
-        if !stays(&format!("{path}/")) {
-            match fs::remove_dir(&absolute) {
-                Err(error) if error.kind() != io::ErrorKind::DirectoryNotEmpty => return Err(at(&absolute)(error)),
-                _ => {}
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Copies the files that PostgreSQL does not know. Not moved: a writer that is paused may still wake there.
-fn copy_strangers(from: &Path, to: &Path, folder: &str) -> Result<(), DirectoryError> {
-    let nothing = BTreeSet::new();
-    for (path, is_folder) in list(from, folder)? {
-        // A running writer changes such folders at any moment.
-        if fate::is_disposable(&path) || is_discarded(&path) {
-            continue;
-        }
-        if is_folder {
-            copy_strangers(from, to, &path)?;
-        } else if fate::of(&path, &nothing) == Fate::Stays {
-            let (source, target) = (from.join(&path), to.join(&path));
-            make(target.parent().unwrap_or(to))?;
-            copy_file(&source, &target).map_err(at(&source))?;
-        }
-    }
-    Ok(())
-}
-
-/// A link to a file that the server may not read, such as a private key, is copied as a link.
-fn copy_file(source: &Path, target: &Path) -> io::Result<()> {
-    match fs::copy(source, target) {
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && source.is_symlink() => {
-            if target.symlink_metadata().is_ok() {
-                fs::remove_file(target)?;
-            }
-            std::os::unix::fs::symlink(fs::read_link(source)?, target)
-        }
-        copied => copied.map(drop),
-    }
-}
-
-/// Syncs the files that stay, and the folders that name them.
-fn sync_what_stays(data: &Path, folder: &str, unlogged: &BTreeSet<String>) -> Result<bool, DirectoryError> {
-    let mut any = false;
-    for (path, is_folder) in list(data, folder)? {
-        if is_folder {
-            // A thread may still be removing what is in one of them.
-            any |= !fate::is_disposable(&path) && sync_what_stays(data, &path, unlogged)?;
-        } else if fate::of(&path, unlogged) != Fate::Goes {
-            let file = data.join(&path);
-            if file.is_file() && !file.is_symlink() {
-                sync(&file).map_err(at(&file))?;
-            }
-            any = true;
-        }
-    }
-    if any {
-        let absolute = data.join(folder);
-        sync(&absolute).map_err(at(&absolute))?;
-    }
-    Ok(any)
 }
 
 #[cfg(test)]

@@ -112,7 +112,11 @@ impl Launch<'_> {
         let channel_files = channel.share();
         let mut command = settings::command(&config, &facts);
         command.envs(channel_files.iter().map(|(variable, file)| (variable, file.path())));
-        command.envs(self.keys.iter().map(|keys| (pg_local_files::VARIABLE, keys.local.encode())));
+        command.envs(
+            self.keys
+                .iter()
+                .map(|keys| (pg_local_files::VARIABLE, keys.local.encode())),
+        );
         command.env(page_cache::sizing::VARIABLE, sizing.path());
         command.env(
             lease::VARIABLE,

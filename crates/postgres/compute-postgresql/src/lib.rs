@@ -68,6 +68,7 @@ mod starting_point;
 pub mod state;
 mod stored_wal;
 mod unlogged_key;
+mod unlogged_rows;
 pub mod upgrade;
 pub mod user_settings;
 mod wal_padding;
@@ -76,6 +77,7 @@ mod wal_reader;
 pub use inheritance::note_orderly_end;
 pub use log_end::copy_rules;
 pub use server::log_needed_from;
+pub use unlogged_rows::has_unlogged_rows;
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt;

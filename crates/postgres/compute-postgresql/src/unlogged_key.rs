@@ -48,23 +48,40 @@ impl UnloggedKey {
 
     /// The key that is derived from this data key.
     pub(crate) fn of(encryption: &LocalEncryption, source: KeyId) -> io::Result<UnloggedKey> {
-        let missing = |why: &dyn std::fmt::Display| io::Error::other(format!("the unlogged tables need the data key {source}: {why}"));
+        let missing = |why: &dyn std::fmt::Display| {
+            io::Error::other(format!("the unlogged tables need the data key {source}: {why}"))
+        };
         let keys = encryption.data_keys().map_err(|error| missing(&error))?;
-        Ok(UnloggedKey::derived_from(keys.get(source).ok_or_else(|| missing(&"the cluster does not have it"))?))
+        Ok(UnloggedKey::derived_from(
+            keys.get(source)
+                .ok_or_else(|| missing(&"the cluster does not have it"))?,
+        ))
     }
 }
 
 /// Copies the file `name` of a relation between two data directories, which may be the same, and changes its key. A directory without
 /// a key is unencrypted.
-pub(crate) fn copy(name: &str, from: (&Path, Option<&UnloggedKey>), to: (&Path, Option<&UnloggedKey>)) -> io::Result<()> {
+pub(crate) fn copy(
+    name: &str,
+    from: (&Path, Option<&UnloggedKey>),
+    to: (&Path, Option<&UnloggedKey>),
+) -> io::Result<()> {
     let source = File::open(from.0.join(name))?;
-    let target = File::options().read(true).write(true).create(true).truncate(false).mode(0o600).open(to.0.join(name))?;
+    let target = File::options()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .mode(0o600)
+        .open(to.0.join(name))?;
     let encrypted = |key: Option<&UnloggedKey>, file| Some(LocalFile::at(name)?.with_key(&key?.key, file));
     let (length, mut chunk) = (source.metadata()?.len(), vec![0; CHUNK_BYTES]);
     for offset in (0..length).step_by(CHUNK_BYTES) {
         let chunk = &mut chunk[..CHUNK_BYTES.min((length - offset) as usize)];
         match encrypted(from.1, &source) {
-            Some(source) if source.pread(chunk, offset)? < chunk.len() => return Err(io::ErrorKind::UnexpectedEof.into()),
+            Some(source) if source.pread(chunk, offset)? < chunk.len() => {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
             Some(_) => {}
             None => source.read_exact_at(chunk, offset)?,
         }

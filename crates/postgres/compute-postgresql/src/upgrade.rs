@@ -56,7 +56,11 @@ pub(crate) async fn convert(config: &InstanceConfig, conversion: Conversion<'_>)
     let marks = Marks::decode(&reader.marks).map_err(io::Error::other)?;
     checks::require_no_slots(&reader.catalog)?;
     let workspace = Workspace::create(config)?;
-    let unlogged = inheritance::orderly_end(&config.data_directory(), (volume, reader.last), &config.local_encryption)?;
+    let unlogged = inheritance::orderly_end(
+        &config.data_directory(),
+        (volume, reader.last),
+        &config.local_encryption,
+    )?;
     old_directory::write(config, reader, unlogged.as_ref()).await?;
     tracing::info!("upgrade.exported");
 

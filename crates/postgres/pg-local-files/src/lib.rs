@@ -47,7 +47,14 @@ impl LocalKeys {
     /// Gives access to any other file.
     pub fn open<F>(&self, id: LocalFile, file: F) -> EncryptedFile<F> {
         assert!(!id.is_wal());
-        id.with_key(if id.0 & UNLOGGED == 0 { &self.disposable } else { &self.unlogged }, file)
+        id.with_key(
+            if id.0 & UNLOGGED == 0 {
+                &self.disposable
+            } else {
+                &self.unlogged
+            },
+            file,
+        )
     }
 }
 
@@ -62,7 +69,9 @@ impl LocalFile {
                 Some(LocalFile(WAL | (place >> 32) << 16 | place & 0xFFFF))
             }
             "base" | "pg_tblspc" if path.contains("/pgsql_tmp/") => Some(LocalFile::disposable(path)),
-            "base" | "pg_tblspc" if name.strip_prefix('t').is_some_and(is_numbered) => Some(LocalFile::disposable(name)),
+            "base" | "pg_tblspc" if name.strip_prefix('t').is_some_and(is_numbered) => {
+                Some(LocalFile::disposable(name))
+            }
             // The files of permanent relations are empty.
             "base" | "pg_tblspc" if is_numbered(name) => Some(LocalFile(UNLOGGED | LocalFile::disposable(name).0)),
             "pg_notify" => Some(LocalFile::disposable(path)),

@@ -7,6 +7,7 @@ use std::cell::RefCell;
 use global_state::report::{State, Transfer};
 use global_state::{Duty, Opened, Record};
 use units::{Epoch, Lsn};
+use volume::{FirstStart, ForkKind, VolumeDescriptor};
 use wire_format::{Request, Response};
 
 use super::receiver::Receiver;
@@ -15,6 +16,7 @@ use super::transfer::{Own, Region};
 use crate::database::Database;
 use crate::ended::{Ended, broken};
 use crate::epoch::{self, patiently};
+use crate::metadata::Metadata;
 use crate::pages::ReadCopy;
 use crate::process::{OpenVolume, Process};
 use crate::state::said;
@@ -78,9 +80,12 @@ impl<D: Database> Process<'_, D> {
         patiently(&self.status, async || self.mesh.refresh().await).await?;
         if self.mesh.is_member() {
             let opened = self.describe(volume).await?;
+            let first_start = volume.0.descriptor.first_start;
+            let stops_jobs = first_start.is_some_and(|first_start| first_start.kind != ForkKind::Takeover);
             let begin = |record: &mut Option<Record>| {
                 let duty = record.as_mut()?.begin(opened);
-                record.take_if(|_| duty == Duty::Detach);
+                let may_write = |record: &Record| stops_jobs || record.shared.active_members().next().is_none();
+                record.take_if(|record| duty == Duty::Detach && may_write(record));
                 Some((duty, record.as_ref()?.volume_history.current().epoch))
             };
             self.mesh.crash_point("duty-recovered");
@@ -139,7 +144,8 @@ impl<D: Database> Process<'_, D> {
         };
         let performing = async {
             match duty {
-                Duty::Write | Duty::Detach => unreachable!("these duties run a writer"),
+                Duty::Write => unreachable!("this duty runs a writer"),
+                Duty::Detach => self.prepare_detachment(opened.epoch, &volume.0.descriptor).await,
                 Duty::SkipEpochs(through) => {
                     patiently(&self.status, async || self.control.skip_epochs(through.raw()).await).await
                 }
@@ -161,9 +167,27 @@ impl<D: Database> Process<'_, D> {
         };
         tokio::select! {
             biased;
-            () = self.until_record_ends(continues), if !matches!(duty, Duty::SkipEpochs(_)) => Ok(()),
+            () = self.until_record_ends(continues), if !matches!(duty, Duty::SkipEpochs(_) | Duty::Detach) => Ok(()),
             done = performing => done,
         }
+    }
+
+    /// Makes the next server turn off the subscriptions and the replication, which the global database's primary continues to run.
+    async fn prepare_detachment(&self, epoch: Epoch, descriptor: &VolumeDescriptor) -> Result<(), Ended> {
+        let first_start = Some(FirstStart {
+            kind: ForkKind::Detachment,
+            ..FirstStart::default()
+        });
+        let next = VolumeDescriptor {
+            first_start,
+            ..descriptor.clone()
+        };
+        // Only the holder of the epoch changes the descriptor, and the swap fails in a later epoch.
+        let revision = patiently(&self.status, async || self.control.read().await)
+            .await?
+            .revision;
+        let is_stored = Metadata::new(&self.control, epoch, revision).swap(&next).await;
+        is_stored.then_some(()).ok_or(Ended::Reassigned)
     }
 
     /// Lets the volume catch up, or rewinds it. Its repairs and its readers continue meanwhile.

@@ -13,6 +13,20 @@ pub enum ForkKind {
     Copy,
     /// A clone or a restore of the latest state that takes over the subscriptions of its source (`--with-jobs`).
     Takeover,
+    /// A region has left its global database, whose primary continues the subscriptions and the replication.
+    Detachment,
+}
+
+impl ForkKind {
+    /// Whether the cluster's replication from other servers is stopped. The settings of a clone or a restore already decide that.
+    pub fn stops_replication(self) -> bool {
+        matches!(self, ForkKind::Backtrack | ForkKind::Detachment)
+    }
+
+    /// Whether other servers cannot continue to replicate from the cluster.
+    pub fn resets_binlog(self) -> bool {
+        self != ForkKind::Detachment
+    }
 }
 
 /// Recorded with a fork, and removed once a server has durably done the work. A crash in between repeats the work.

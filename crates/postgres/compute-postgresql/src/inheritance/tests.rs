@@ -1,3 +1,5 @@
+use compute::files::make;
+
 use super::*;
 
 const VOLUME: VolumeId = VolumeId::from_bytes([7; 16]);
@@ -43,7 +45,10 @@ impl Cluster {
     }
 
     fn end(&self, instance: &str, last: Position) {
-        let kept = Unlogged { lsn: Lsn::from_raw(1234), key: None };
+        let kept = Unlogged {
+            lsn: Lsn::from_raw(1234),
+            key: None,
+        };
         end(&self.config(instance), last, kept, &unlogged()).expect("a note");
     }
 
@@ -171,6 +176,7 @@ fn files_that_were_not_synced_count_until_the_machine_starts_again() {
             unlogged_lsn: 1234,
             boot,
             next: None,
+            data_key: None,
         };
         let note = Note {
             volume: VOLUME.to_string(),

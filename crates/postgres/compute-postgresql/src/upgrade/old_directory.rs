@@ -25,7 +25,11 @@ use crate::{export, unlogged_key};
 const PAGES_AT_ONCE: u32 = 128;
 
 /// `unlogged` is known if the instance's data directory has the rows of the unlogged relations.
-pub(super) async fn write(config: &InstanceConfig, reader: &VolumeReader, unlogged: Option<&Unlogged>) -> io::Result<()> {
+pub(super) async fn write(
+    config: &InstanceConfig,
+    reader: &VolumeReader,
+    unlogged: Option<&Unlogged>,
+) -> io::Result<()> {
     let ([old, _], needed) = (workspace::directories(config), needed_files(reader).await?);
     let has_contents =
         |key: RelationKey| key.tablespace == GLOBAL_TABLESPACE || needed.contains(&(key.database, key.relation));
@@ -41,7 +45,9 @@ pub(super) async fn write(config: &InstanceConfig, reader: &VolumeReader, unlogg
                 .and_then(|()| symlink(&outside, &inside))
                 .map_err(at(&inside))?;
         }
-        unlogged.map_or(Ok(()), |unlogged| link_unlogged(config, &reader.catalog, &old, (unlogged, &has_contents)))
+        unlogged.map_or(Ok(()), |unlogged| {
+            link_unlogged(config, &reader.catalog, &old, (unlogged, &has_contents))
+        })
     })
 }
 
