@@ -19,6 +19,12 @@ x-environment: &environment
   BOREALIS_FIRST_HOST: zone-a
   BOREALIS_JOIN: zone-a,zone-b,zone-c
   BOREALIS_JOIN_TOKEN_FILE: /run/borealis/token
+  BOREALIS_BACKUP: ${BOREALIS_BACKUP:?set it to s3://BUCKET/PREFIX, or to none}
+  # These have the values of the shell or of the file .env, if they are set there.
+  BOREALIS_BACKUP_OPTIONS:
+  BOREALIS_ISOLATION:
+  AWS_ACCESS_KEY_ID:
+  AWS_SECRET_ACCESS_KEY:
 
 services:
   zone-a:

@@ -9,6 +9,7 @@ name=$(uname -n)
 zone=${BOREALIS_ZONE:-a}
 advertised=${BOREALIS_ADVERTISE:-$name}
 token_file=${BOREALIS_JOIN_TOKEN_FILE:-}
+backup=${BOREALIS_BACKUP:-}
 
 # An interrupted --restore or --import begins again, so it needs the arguments.
 is_created() {
@@ -40,17 +41,25 @@ write_token() {
     (umask 077 && borealis host invite --reusable --json | jq -er .token >"$token_file.new") && mv "$token_file.new" "$token_file"
 }
 
+start_backup() {
+    case $backup in '' | none) return ;; esac
+    # shellcheck disable=SC2086 # The variable has several options.
+    borealis backup store set "$backup" ${BOREALIS_BACKUP_OPTIONS:-} && borealis backup on
+}
+
 complete_start() {
     retry can_commit
     if [ -n "${BOREALIS_JOIN:-}" ] && has_token; then
         retry remove_former_identities
     elif [ -n "$token_file" ] && [ -w "${token_file%/*}" ]; then
+        # The other hosts wait for the token, so no cluster forms without its backup.
+        retry start_backup
         retry write_token
     fi
     retry "${BOREALIS_AFTER_START:-true}"
 }
 
-# Becomes `borealis`. With --json, the password is masked in the container's log.
+# Becomes `borealis`.
 run() {
     if [ -n "${BOREALIS_JOIN:-}$token_file${BOREALIS_AFTER_START:-}" ]; then
         # The outer subshell ends at once, so that the init process reaps the inner one.
@@ -58,7 +67,7 @@ run() {
     fi
     command=$1
     shift
-    exec borealis "$command" --foreground --json "$@"
+    exec borealis "$command" --foreground --json ${BOREALIS_ISOLATION:+--isolation "$BOREALIS_ISOLATION"} "$@"
 }
 
 # Returns if no member would admit this host now.
@@ -74,6 +83,15 @@ join() {
 if is_created; then
     run up ${BOREALIS_ADVERTISE:+--advertise "$advertised"}
 elif ! has_token && is_first; then
+    if [ -n "${BOREALIS_JOIN:-}" ]; then
+        # The default backup in the volume would be of no use to the other hosts.
+        if [ -z "$backup" ]; then
+            echo "error: a cluster of several hosts needs a backup store" >&2
+            echo "hint:  set BOREALIS_BACKUP, or backup.url in the Helm chart, to s3://BUCKET/PREFIX or to none" >&2
+            exit 1
+        fi
+        set -- --no-backup "$@"
+    fi
     run up --listen '*' --advertise "$advertised" --zone "$zone" "$@"
 elif ! has_token && [ -z "$token_file" ]; then
     echo "error: this host has no data and no join token" >&2

@@ -19,11 +19,14 @@ create:
 # The networks whose clients may use the endpoints and the API.
 allow: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16]
 
+# Run the database servers as users of their own. This needs user namespaces, which a seccomp profile may forbid.
+isolation: true
+
 # A Secret whose entry `key` is a master key. With it, a new cluster is encrypted at rest.
 masterKeySecret: ""
 
 backup:
-  # The store of the continuous backup, such as s3://BUCKET/PREFIX. Without one there is no backup.
+  # The store of the continuous backup, such as s3://BUCKET/PREFIX, or "none". It is required.
   url: ""
   keep: 7d
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.

@@ -25,7 +25,7 @@ while sleep 5; do
     for container in $(podman ps --quiet); do podman healthcheck run "$container" || true; done
 done &>"$folder/health.log" &
 
-compose() { docker-compose --file deploy/compose.yaml --progress plain "$@"; }
+compose() { BOREALIS_BACKUP=none docker-compose --file deploy/compose.yaml --progress plain "$@"; }
 trap 'compose logs >"$folder/containers.log"' EXIT
 sql() { timeout 60 psql -qAt "postgres://postgres:$password@127.0.0.1:15433,127.0.0.1:25433,127.0.0.1:35433/postgres?connect_timeout=2" -c "$1"; }
 is_redundant() { compose exec -T zone-b borealis status --check | grep '^healthy: 3 hosts in 3 zones; survives the loss of any one host'; }

@@ -10,7 +10,10 @@ engine=${ENGINE:-postgresql}
 secret() { kubectl get secret "$1" --output json | jq -er ".data[\"$2\"] | @base64d"; }
 borealis() { kubectl exec db-1 -- borealis "$@"; }
 is_redundant() { borealis status --check | grep '3 hosts in 3 zones; survives the loss of any one host$'; }
-is_rolled_out() { kubectl rollout status statefulset/db --timeout 10s; }
+is_rolled_out() {
+    kubectl get statefulset db --output json |
+        jq -e '.metadata.generation == .status.observedGeneration and .status.updatedReplicas == 3 and .status.readyReplicas == 3'
+}
 
 # Runs a client on a node, which resolves names and reaches Services as a pod does.
 client() {
@@ -53,7 +56,8 @@ YAML
 chart=("$release"/borealis-*.tgz --values "$folder/values.yaml" --timeout 15m)
 
 step "helm install"
-helm install db "${chart[@]}" --wait
+helm install db "${chart[@]}"
+kubectl wait statefulset/db --for=jsonpath='{.status.readyReplicas}'=3 --timeout 15m
 is_redundant
 user=$(secret db-superuser username) password=$(secret db-superuser password)
 secret db-superuser ca.crt >"$folder/ca.crt"
@@ -87,7 +91,7 @@ check
 
 step "the release is removed and installed again, and all pods get new addresses"
 helm uninstall db --wait --cascade foreground
-helm install db "${chart[@]}" --wait >/dev/null
+helm install db "${chart[@]}" >/dev/null
 check
 borealis backup now
 borealis host list

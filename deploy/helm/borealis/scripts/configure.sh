@@ -3,17 +3,8 @@
 set -euo pipefail
 shopt -s inherit_errexit
 
-account=/etc/borealis/account
-release=${POD%-*}
-
-# Sends a request about one of the release's Secrets. No secret appears in a command line.
-request() {
-    local host=$KUBERNETES_SERVICE_HOST
-    [[ $host != *:* ]] || host=[$host]
-    curl --fail --silent --show-error --max-time 10 --noproxy '*' --cacert $account/ca.crt \
-        --header @<(echo "Authorization: Bearer $(<$account/token)") "${@:2}" \
-        "https://$host:$KUBERNETES_SERVICE_PORT/api/v1/namespaces/$(<$account/namespace)/secrets/$release-$1"
-}
+# shellcheck source=deploy/helm/borealis/scripts/kubernetes.sh
+. "${0%/*}/kubernetes.sh"
 
 # Stores the entries that a jq filter makes of a command's output, and the certificate authority.
 store() {
@@ -43,11 +34,10 @@ store_metrics_key() {
 }
 
 configure_backup() {
-    local url arguments
-    url=$(jq -r .url <<<"$CHART_BACKUP")
-    [ -n "$url" ] || return 0
+    local arguments
+    case $BOREALIS_BACKUP in '' | none) return ;; esac
     mapfile -t arguments < <(jq -r '.arguments[]' <<<"$CHART_BACKUP")
-    borealis backup store set "$url" "${arguments[@]}"
+    borealis backup store set "$BOREALIS_BACKUP" "${arguments[@]}"
     borealis backup on --keep "$(jq -r .keep <<<"$CHART_BACKUP")"
 }
 

@@ -10,4 +10,7 @@ for key in /etc/borealis/master-key/*; do
     [ ! -e "$key" ] || install --owner postgres --mode 400 "$key" /run/master-key/
 done
 
+# The subshell ends at once, so that the init process reaps the script.
+("${0%/*}/update.sh" >&2 &)
+
 exec borealis-entrypoint "$@"

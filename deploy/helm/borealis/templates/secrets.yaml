@@ -23,6 +23,14 @@ rules:
     resources: [secrets]
     resourceNames: [{{ .Release.Name }}-join, {{ .Release.Name }}-superuser, {{ .Release.Name }}-metrics]
     verbs: [get, patch]
+  - apiGroups: [apps]
+    resources: [statefulsets]
+    resourceNames: [{{ .Release.Name }}]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods/eviction]
+    resourceNames: [{{ .Release.Name }}-0, {{ .Release.Name }}-1, {{ .Release.Name }}-2]
+    verbs: [create]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

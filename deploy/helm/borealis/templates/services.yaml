@@ -7,6 +7,10 @@ metadata:
   annotations: {{ toJson $.Values.service.annotations }}
 spec:
   type: {{ $.Values.service.type }}
+  {{- if ne $.Values.service.type "ClusterIP" }}
+  # Otherwise every client would have a node's address, which `allow` admits.
+  externalTrafficPolicy: Local
+  {{- end }}
   selector: {{- include "borealis.selector" $ | nindent 4 }}
   ports:
     - {name: {{ $target }}, port: {{ $port }}, targetPort: {{ $target }}}

@@ -5,6 +5,10 @@
 {{- if ne $earlier $created }}
   {{- fail "create, clusterDomain and the use of masterKeySecret cannot be changed; change the cluster with `borealis` in one of its pods" }}
 {{- end }}
+{{- /* Without access to Kubernetes, as in `helm template`, the first pod refuses instead. */}}
+{{- if and (not .Values.backup.url) (lookup "v1" "ConfigMap" .Release.Namespace "kube-root-ca.crt") }}
+  {{- fail "set backup.url to s3://BUCKET/PREFIX, or to none" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -17,7 +21,8 @@ spec:
   serviceName: {{ $name }}-hosts
   # After an outage, no pod becomes ready without a second one.
   podManagementPolicy: Parallel
-  minReadySeconds: 5
+  # A rolling update would delete a pod while another one is unready. Instead, each pod evicts itself within the disruption budget.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {{- include "borealis.selector" . | nindent 6 }}
   template:
@@ -71,6 +76,9 @@ spec:
             - {name: BOREALIS_JOIN, value: "{{ $name }}-0.{{ $hosts }},{{ $name }}-1.{{ $hosts }},{{ $name }}-2.{{ $hosts }}"}
             - {name: BOREALIS_JOIN_TOKEN_FILE, value: /etc/borealis/join/token}
             - {name: BOREALIS_AFTER_START, value: /etc/borealis/scripts/configure.sh}
+            - {name: BOREALIS_BACKUP, value: {{ quote .Values.backup.url }}}
+            - {name: BOREALIS_ISOLATION, value: {{ ternary "on" "off" .Values.isolation | quote }}}
+            - {name: POD_REVISION, valueFrom: {fieldRef: {fieldPath: "metadata.labels['controller-revision-hash']"}}}
             - {name: CHART_ALLOW, value: {{ join "," .Values.allow | quote }}}
             - {name: CHART_BACKUP, value: {{ toJson .Values.backup | quote }}}
             {{- range .Values.env }}
