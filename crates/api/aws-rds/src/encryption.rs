@@ -4,6 +4,8 @@
 
 use anyhow::Result;
 use api_service::{Call, Host, refuse};
+use control_api::Error;
+use control_api::backups::DescribeStores;
 use control_api::encryption::MasterKeyOptions;
 use daemon_clients::keys::{self, KeyFile, KeySource};
 use key_service::MasterKey;
@@ -94,6 +96,21 @@ fn usable_key(host: &Host, id: &str) -> Result<MasterKeyOptions> {
     };
     if let Err(error) = keys::check(&host.home, &source) {
         refuse!(NOT_ACCESSIBLE, "The master key cannot be used: {error:#}.");
+    }
+    let store = host.run(None, DescribeStores)?.default;
+    if let Some(store) = store
+        .as_deref()
+        .map(str::parse)
+        .transpose()
+        .map_err(anyhow::Error::msg)?
+        && let Err(error) = keys::generated::require_exported(&host.home, &source.master, &store)
+    {
+        let Error { message, hint, .. } = Error::from(error);
+        refuse!(
+            NOT_ACCESSIBLE,
+            "The master key cannot be used: {message}; {}.",
+            hint.unwrap_or_default()
+        );
     }
     Ok(source.options())
 }

@@ -7,4 +7,3 @@ pub(crate) mod instance_endpoints;
 pub(crate) mod network;
 pub(crate) mod ports;
 pub(crate) mod subnet_groups;
-pub(crate) mod warnings;

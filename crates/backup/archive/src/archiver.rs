@@ -22,7 +22,7 @@ use crate::envelope::Object;
 use crate::error::ArchiveError;
 use crate::format::{Increment, Manifest, ObjectName, Settings, Snapshot};
 use crate::keys::Keys;
-use crate::limits::Limits;
+use crate::limits::{IDLE_US_MAX, Limits};
 use crate::objects;
 use crate::plan::Wanted;
 use crate::snapshots;
@@ -32,9 +32,6 @@ use crate::transfer::Transfer;
 use maintenance::Maintenance;
 pub use reencryption::EncryptionProgress;
 use reencryption::Reencryption;
-
-/// While nothing is written, a manifest says so this often.
-const IDLE_US_MAX: u64 = 300_000_000;
 
 /// What an archiver does. The others go on while one of them fails.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -105,12 +102,7 @@ pub struct Archiver {
 
 impl Archiver {
     /// One that keeps every time of the last `keep_us`.
-    pub fn new(keep_us: u64) -> Archiver {
-        Archiver::with_limits(keep_us, Limits::default())
-    }
-
-    /// The same with other than the usual limits.
-    pub fn with_limits(keep_us: u64, limits: Limits) -> Archiver {
+    pub fn new(keep_us: u64, limits: Limits) -> Archiver {
         Archiver {
             keep_us,
             limits,
@@ -135,6 +127,11 @@ impl Archiver {
             last_settings: None,
             reencryption: Reencryption::default(),
         }
+    }
+
+    /// Changes how much history it keeps.
+    pub fn set_keep_us(&mut self, keep_us: u64) {
+        self.keep_us = keep_us;
     }
 
     /// The archive, once it was read.
@@ -381,7 +378,8 @@ impl Archiver {
 
     /// It ends where the last increment does: the floor waits there, so the later ones can stand on it.
     fn begin_beside(&mut self, source: &mut dyn Source) -> Result<(), ArchiveError> {
-        let (catalog, since_us) = (self.known(), source.now_us().saturating_sub(self.keep_us));
+        let catalog = self.known();
+        let since_us = catalog.retained_since(source.now_us(), self.keep_us, &self.limits);
         let under_way = self
             .consolidations
             .last()

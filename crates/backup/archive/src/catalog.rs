@@ -178,6 +178,28 @@ impl Catalog {
         spans
     }
 
+    /// The earliest time that a retention period of `keep_us` covers. Only time in which increments were written counts toward it, so
+    /// neither a stopped cluster nor a clock that jumps ahead makes history expire.
+    pub(crate) fn retained_since(&self, now_us: u64, keep_us: u64, limits: &Limits) -> u64 {
+        let (mut later_us, mut left_us) = (now_us, keep_us);
+        for increment in self
+            .increments()
+            .iter()
+            .rev()
+            .filter(|increment| !increment.is_beside())
+        {
+            let elapsed_us = later_us.saturating_sub(increment.until_us);
+            if elapsed_us <= limits.pause_us_max {
+                if left_us <= elapsed_us {
+                    break;
+                }
+                left_us -= elapsed_us;
+            }
+            later_us = increment.until_us;
+        }
+        later_us.saturating_sub(left_us)
+    }
+
     /// The number of the oldest increment that is needed to have every time from `since_us` on, and the newest cut.
     pub(crate) fn first_needed(&self, since_us: u64) -> Option<u64> {
         let (increments, ancestry) = (self.increments(), self.ancestry());

@@ -64,7 +64,12 @@ pub fn read_outlines(
 }
 
 /// These consecutive blocks, which begin at `origin`, checked and decrypted.
-pub fn read_blocks(store: &dyn Store, origin: Origin, blocks: &[BlockName], keys: &[DataKey]) -> Result<Vec<Bytes>, ArchiveError> {
+pub fn read_blocks(
+    store: &dyn Store,
+    origin: Origin,
+    blocks: &[BlockName],
+    keys: &[DataKey],
+) -> Result<Vec<Bytes>, ArchiveError> {
     let mut content = read_range(store, origin, blocks.iter().map(|block| u64::from(block.bytes)).sum())?;
     let next = |block: &BlockName| {
         let stored = content.split_to(content.len().min(block.bytes as usize));

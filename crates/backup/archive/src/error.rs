@@ -105,6 +105,18 @@ impl ArchiveError {
                 "`borealis encryption` shows the state of the cluster's keys"
             }
             ArchiveError::Reencrypted => "run the command again",
+            ArchiveError::Foreign => "name an empty prefix or folder",
+            ArchiveError::Overwrites => "use a server that supports conditional writes, or a folder",
+            ArchiveError::Overtaken { .. } => "the upload starts again; a larger --backlog gives it more time",
+            ArchiveError::Empty => "check the URL; `borealis backup` shows the progress of the first base backup",
+            ArchiveError::NotThen { .. } | ArchiveError::NotThere(_) | ArchiveError::GivenUp => {
+                "name a restorable time, or omit --at for the newest state"
+            }
+            ArchiveError::Unlisted(_) => "try again, or restore with --fetch-first",
+            ArchiveError::NoSnapshot(_) => "`borealis snapshot list` shows them",
+            ArchiveError::SnapshotExists(_) => "choose another name",
+            ArchiveError::TooManySnapshots(_) => "`borealis snapshot remove NAME` removes one",
+            ArchiveError::NoLinks => "`borealis snapshot copy` puts the snapshot into a bucket, or into another folder",
         }
     }
 }

@@ -4,6 +4,8 @@
 pub(crate) const SHARES: &str = "shares";
 /// The folder of the leases of restores.
 pub(crate) const LEASES: &str = "leases";
+/// The folder of the mark of a running backup process.
+pub(crate) const WRITERS: &str = "writers";
 
 /// The name of one that ends with this second since 1970.
 pub(crate) fn name(folder: &str, end_seconds: u64, random: u64) -> String {

@@ -40,6 +40,7 @@ mod succession;
 mod sweep;
 mod transfer;
 mod verify;
+pub mod writer_mark;
 
 pub use archiver::{Archiver, EncryptionProgress, Progress, Task};
 pub use catalog::{Catalog, Span};

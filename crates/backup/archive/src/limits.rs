@@ -1,5 +1,8 @@
 //! How large an archive's parts become. Readers need none of it.
 
+/// While nothing is written, a manifest says so this often.
+pub(crate) const IDLE_US_MAX: u64 = 300_000_000;
+
 /// The simulator has smaller ones, so that short histories reach every level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
@@ -17,6 +20,8 @@ pub struct Limits {
     pub check_reads_max: usize,
     /// Re-encryption writes a checkpoint after this many bytes, or after a multiple of it in a large repository.
     pub checkpoint_bytes: u64,
+    /// A longer time without an increment does not count toward the retention period: the cluster was stopped, or the clock has jumped.
+    pub pause_us_max: u64,
 }
 
 impl Default for Limits {
@@ -29,11 +34,21 @@ impl Default for Limits {
             check_bytes: 16 << 20,
             check_reads_max: 16,
             checkpoint_bytes: 256 << 20,
+            pause_us_max: 2 * IDLE_US_MAX,
         }
     }
 }
 
 impl Limits {
+    /// The defaults, for increments that begin at this interval.
+    pub fn for_interval(every_us: u64) -> Limits {
+        let usual = Limits::default();
+        Limits {
+            pause_us_max: usual.pause_us_max + 2 * every_us,
+            ..usual
+        }
+    }
+
     /// A checkpoint rewrites about 250 bytes for each reference to an object. The interval keeps that near 1% of the work.
     pub(crate) fn checkpoint_interval_bytes(&self, references_count: u64) -> u64 {
         self.checkpoint_bytes.saturating_mul(1 + references_count / 10_000)

@@ -42,7 +42,12 @@ impl<'a> PlanWriter<'a> {
     /// For the plan of a share. The caller must hold a lease until the share is written. A sweep that has missed the lease leaves the
     /// objects alone too, because their number is above that of its manifest.
     pub fn of_share(store: &'a dyn Store, keys: Option<&'a Keys>, random: u64) -> Result<PlanWriter<'a>, ArchiveError> {
-        Ok(PlanWriter::new(store, keys, Catalog::load(store)?.manifest.number + 1, random))
+        Ok(PlanWriter::new(
+            store,
+            keys,
+            Catalog::load(store)?.manifest.number + 1,
+            random,
+        ))
     }
 
     fn new(store: &'a dyn Store, keys: Option<&'a Keys>, number: u64, random: u64) -> PlanWriter<'a> {
@@ -104,7 +109,10 @@ impl<'a> PlanWriter<'a> {
         has_parts: bool,
         write: impl FnOnce((u64, u64)) -> Result<ObjectName, ArchiveError>,
     ) -> Result<ObjectName, ArchiveError> {
-        let numbers = (self.number, objects::number_of(&[&self.salt[..], &objects::digest(plaintext)].concat()));
+        let numbers = (
+            self.number,
+            objects::number_of(&[&self.salt[..], &objects::digest(plaintext)].concat()),
+        );
         let Some(keys) = self.keys else {
             return write(numbers);
         };

@@ -91,6 +91,7 @@ fn reduced(catalog: &Catalog, snapshots: &[String], drops_history: bool) -> Opti
 
 /// The newest manifest is deleted last, so that a repeated call still finds the repository.
 fn erase(store: &dyn Store) -> Result<(), ArchiveError> {
+    crate::writer_mark::release(store)?;
     for folder in [ObjectName::FOLDER, Damage::FOLDER, Manifest::FOLDER] {
         let mut names = store.list(folder)?;
         names.retain(|name| manifests::number_of(name).is_some());

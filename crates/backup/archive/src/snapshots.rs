@@ -102,7 +102,12 @@ fn add(
 }
 
 /// One URL that gives a plan's objects to anybody for so many seconds from `now_seconds` on. Encrypted ones also need their master key.
-pub fn share_plan(store: &dyn Store, plan: Plan, (now_seconds, seconds): (u64, u64), random: u64) -> Result<String, ArchiveError> {
+pub fn share_plan(
+    store: &dyn Store,
+    plan: Plan,
+    (now_seconds, seconds): (u64, u64),
+    random: u64,
+) -> Result<String, ArchiveError> {
     let name = expiring::name(SHARES, now_seconds + seconds, random);
     let link = store.link(&name, seconds).ok_or(ArchiveError::NoLinks)?;
     let links: Option<Vec<String>> = plan.objects().map(|name| store.link(&name.text(), seconds)).collect();

@@ -10,6 +10,9 @@ use bytes::Bytes;
 
 use crate::store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
 
+/// Smaller objects may use the space that a disk keeps free, because a backup has to write in order to delete.
+const SMALL_OBJECT_BYTES: u64 = 1 << 20;
+
 /// Objects are files, which only their owner reads.
 pub struct Folder(PathBuf);
 
@@ -37,9 +40,21 @@ impl Folder {
         StoreError::new(trouble, format!("{verb} {}: {error}", self.0.join(name).display()))
     }
 
+    /// Leaves the space free that a cluster on the same disk needs for drops and restarts.
+    fn require_room(&self, bytes: u64) -> io::Result<()> {
+        let disk = rustix::fs::statvfs(&self.0)?;
+        let [free, total] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
+        // Some network file systems report no size.
+        match SMALL_OBJECT_BYTES <= bytes && 0 < total && free < units::disk_reserve_bytes(total) + bytes {
+            true => Err(ErrorKind::StorageFull.into()),
+            false => Ok(()),
+        }
+    }
+
     /// The content gets its name by a hard link, which fails if the name is taken. What a killed process leaves of it has a name
     /// that begins like the object's, and goes with other objects that nobody names.
     fn write(&self, path: &Path, content: &[u8]) -> io::Result<Creation> {
+        self.require_room(content.len() as u64)?;
         let folder = path.parent().unwrap_or(&self.0);
         match DirBuilder::new().mode(0o700).create(folder) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),

@@ -1,6 +1,7 @@
 //! The URL of a store.
 
 use std::fmt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::str::FromStr;
 
@@ -49,6 +50,12 @@ impl Location {
             Location::Folder(folder) => inner.is_inside(folder),
             Location::Bucket { .. } => format!("{inner}/").starts_with(&format!("{self}/")),
         }
+    }
+
+    /// Whether this is a folder on the file system of `directory`.
+    pub fn shares_disk_with(&self, directory: &Path) -> bool {
+        let device = |path: &Path| path.metadata().ok().map(|file| file.dev());
+        matches!(self, Location::Folder(folder) if device(folder) == device(directory))
     }
 
     /// Whether this is a folder in `directory`, possibly through symbolic links or `..`.

@@ -1,7 +1,7 @@
 //! What a command says. In this crate the macros here stand in the place of the standard ones, which panic when nobody reads any more:
 //! `borealis up | head -1` has to make the whole cluster all the same.
 //!
-//! On a terminal these macros mask the passwords in URLs, because people share what they see there.
+//! These macros mask the passwords in URLs, because people share what a terminal shows, and other output ends up in logs.
 
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
 use control_api::mask_passwords;
+
+/// The canary test names this bug in the variable, to show that it finds a password in the output.
+const INJECTED_BUG: (&str, &str) = ("BOREALIS_TEST_INJECTED_BUGS", "unmasked-passwords");
 
 /// Why standard output lacks something that somebody wanted.
 static LOSS: OnceLock<std::io::Error> = OnceLock::new();
@@ -26,15 +29,15 @@ macro_rules! eprintln {
     ($($text:tt)+) => { $crate::output::remark(&format!("{}\n", format_args!($($text)+))) };
 }
 
-/// Writes text to standard output, without passwords if that is a terminal.
+/// Writes text to standard output, without passwords.
 pub(crate) fn show_text(text: &str) {
-    if std::io::stdout().is_terminal() {
-        let masked = mask_passwords(text);
-        HAS_MASKED.fetch_or(masked != text, Ordering::Relaxed);
-        show(masked.as_bytes());
-    } else {
+    if std::env::var_os(INJECTED_BUG.0).is_some_and(|bug| bug == INJECTED_BUG.1) {
         show(text.as_bytes());
+        return;
     }
+    let masked = mask_passwords(text);
+    HAS_MASKED.fetch_or(masked != text, Ordering::Relaxed);
+    show(masked.as_bytes());
 }
 
 /// Prints JSON, with its keys in alphabetical order and nothing masked.
@@ -71,14 +74,14 @@ pub(crate) fn show(bytes: &[u8]) -> bool {
     false
 }
 
-/// Writes to standard error. If that fails, there is no place to say so.
+/// Writes to standard error, without passwords. If that fails, there is no place to say so.
 pub(crate) fn remark(text: &str) {
-    let _ = std::io::stderr().write_all(text.as_bytes());
+    let _ = std::io::stderr().write_all(mask_passwords(text).as_bytes());
 }
 
 /// Ends a command's output. Fails if something that was shown did not arrive, on a full disk for one.
 pub(crate) fn finish() -> Result<()> {
-    if HAS_MASKED.load(Ordering::Relaxed) {
+    if HAS_MASKED.load(Ordering::Relaxed) && std::io::stdout().is_terminal() {
         remark("hint:  `borealis connection-string` prints the URL with its password\n");
     }
     match LOSS.get() {

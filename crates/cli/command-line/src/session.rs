@@ -187,7 +187,7 @@ impl Observer for Printer {
             output::remark(progress.clear());
         }
         match notice {
-            Notice::Step(text) if self.is_json => eprintln!("{}", control_api::mask_passwords(&text)),
+            Notice::Step(text) if self.is_json => eprintln!("{text}"),
             Notice::Step(text) => println!("{text}"),
             Notice::Note(text) => eprintln!("note: {text}"),
             Notice::Warning(text) => eprintln!("warning: {text}"),

@@ -62,6 +62,8 @@ async fn finish(agent: &Shared) -> Result<()> {
         let request = Request::SetPassword(layout.password()?);
         has_old_password = !maintenance::ask::<bool>(&layout, &writer.name, request).await?;
         std::fs::rename(inherited_hba(&layout), layout.directory().join("pg_hba.conf"))?;
+        // Otherwise a power cut could bring back the rules that admit no client, after the cluster is recorded as ready.
+        std::fs::File::open(layout.directory())?.sync_all()?;
     }
     if let Some(signal) = cluster.engine.facts().reload_signal {
         Process::of(pid).context("the server has ended")?.signal(signal)?;

@@ -109,8 +109,12 @@ pub fn run(layout: &Layout) -> Result<ExitCode> {
         }
         locked => locked.context("take the agent's lock")?,
     }
+    io::reserve::adopt(layout.directory());
     isolation::prepare_agent(layout)?;
     telemetry::log_to(&layout.log_file("agent"))?;
+    if let Err(error) = io::reserve::fill() {
+        tracing::warn!(%error, "reserve.fill");
+    }
     audit_log::start(daemon_clients::audit::log(layout), "agent", None).context("start the audit log")?;
     let own = Process::of(std::process::id()).context("find the agent's own process")?;
     own.write_file(&layout.pid_file("agent"), layout.directory())?;

@@ -28,6 +28,7 @@ pub(super) fn add(agent: &Shared, zone: Option<&str>, disk: Option<&str>) -> Res
         }
     };
     let layout = agent.layout.clone();
+    disk.map_or(Ok(()), |disk| cluster_config::temporary::check(&layout, disk.as_ref()))?;
     let entry = agent.change(|cluster| setup::add_storage(&layout, cluster, zone, disk))?;
     agent.add(Kind::Storage, &entry.name);
     setup::disks::create_folder(&entry)?;

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use super::jobs::Job;
 use super::protocol::{MESSAGE_BYTES_MAX, Reply, Request};
-use super::worker::{PAUSED_INTERVAL, Told, Worker, WriterState};
+use super::worker::{LOOK_INTERVAL, PAUSED_INTERVAL, Told, Worker, WriterState};
 use super::{NAME, config, metrics};
 use cluster_records::layout::{Cluster, Layout};
 use control_api::backups::Report;
@@ -26,10 +26,10 @@ use control_api::time::Time;
 use daemon_clients::auto_pause::is_instance_paused;
 use daemon_clients::probe::instance_status;
 
-/// Between two looks at the writer.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
 /// How long the last increment may take when the process is asked to end.
 const LAST_INCREMENT_LIMIT: Duration = Duration::from_secs(3);
+/// How long the removal of the repository's mark may take then.
+const RELEASE_LIMIT: Duration = Duration::from_secs(1);
 const REQUEST_LIMIT: Duration = Duration::from_secs(5);
 /// Questions that wait for the worker.
 const JOBS_MAX: usize = 16;
@@ -86,6 +86,14 @@ pub async fn run(layout: &Layout, address: Option<SocketAddr>, mut stop: watch::
             "backup.end: the last commits wait for the next start"
         );
     }
+    let marked = desk.told.borrow().marked.clone();
+    if let Some(store) = marked {
+        let (done, released) = oneshot::channel();
+        std::thread::spawn(move || done.send(archive::writer_mark::release(&*store)));
+        if !matches!(timeout(RELEASE_LIMIT, released).await, Ok(Ok(Ok(())))) {
+            tracing::info!("backup.end: the repository cannot be pruned until its mark has expired");
+        }
+    }
     Ok(())
 }
 
@@ -134,7 +142,11 @@ async fn require_durable_commits(layout: &Layout) -> Result<()> {
 }
 
 fn interval(writer: WriterState) -> Duration {
-    if writer.is_paused { PAUSED_INTERVAL } else { LOOK_PAUSE }
+    if writer.is_paused {
+        PAUSED_INTERVAL
+    } else {
+        LOOK_INTERVAL
+    }
 }
 
 impl Desk {

@@ -22,10 +22,6 @@ pub fn decode(wrapped: &WrappedKeys) -> Result<KeyEnvelope> {
 
 /// The master key that a restore of objects with these keys needs, if any.
 pub fn master_key(catalog: &Catalog, keys: &KeysInUse) -> Result<Option<MasterKey>> {
-    let envelope = catalog
-        .envelopes_for(keys.clone())
-        .first()
-        .map(decode)
-        .transpose()?;
+    let envelope = catalog.envelopes_for(keys.clone()).first().map(decode).transpose()?;
     Ok(envelope.map(|envelope| envelope.master_key().clone()))
 }

@@ -17,6 +17,7 @@ pub mod report;
 pub mod repository;
 pub mod restore;
 mod restore_files;
+mod shared_disk;
 pub mod shared_folder;
 pub mod sources;
 mod volumes;

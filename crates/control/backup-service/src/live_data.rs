@@ -80,7 +80,12 @@ impl LiveData<'_> {
         let open = |(id, (runs, origins)): (GroupId, (Vec<Run>, Vec<Origin>))| {
             let own = runs.clone();
             let read = move |index: usize, range: std::ops::Range<usize>| {
-                let bytes = |range| own[index].blocks[range].iter().map(|block: &BlockName| u64::from(block.bytes)).sum::<u64>();
+                let bytes = |range: std::ops::Range<usize>| {
+                    own[index].blocks[range]
+                        .iter()
+                        .map(|block: &BlockName| u64::from(block.bytes))
+                        .sum::<u64>()
+                };
                 let origin = Origin {
                     offset: origins[index].offset + bytes(0..range.start),
                     ..origins[index]
@@ -95,22 +100,33 @@ impl LiveData<'_> {
 }
 
 /// Passes a file through its filter from beginning to end. Its stripes may lie in several groups, each of which gets a pass for it.
-fn write_filtered(writer: &mut PlanWriter<'_>, groups: &Groups<'_>, fork: ForkKey, mut filter: FileFilter) -> Result<()> {
+fn write_filtered(
+    writer: &mut PlanWriter<'_>,
+    groups: &Groups<'_>,
+    fork: ForkKey,
+    mut filter: FileFilter,
+) -> Result<()> {
     let mut sources = Vec::new();
     for (id, group) in groups {
         let mut pages = group.pages(Some(fork)).map_err(typed)?;
         sources.push((pages.next().transpose().map_err(typed)?, *id, pages));
     }
-    let (mut passes, mut waiting) = (BTreeMap::<GroupId, LivePass>::new(), VecDeque::<(GroupId, LivePage)>::new());
+    let (mut passes, mut waiting) = (
+        BTreeMap::<GroupId, LivePass>::new(),
+        VecDeque::<(GroupId, LivePage)>::new(),
+    );
     let (mut bytes, mut filtered_bytes, mut next_block) = (Vec::new(), 0, 0);
     loop {
         sources.retain(|(head, ..)| head.is_some());
-        let first = sources.iter_mut().min_by_key(|(head, ..)| head.as_ref().map(|page| page.key));
+        let first = sources
+            .iter_mut()
+            .min_by_key(|(head, ..)| head.as_ref().map(|page| page.key));
         let is_end = first.is_none();
         if let Some((head, id, pages)) = first
             && let Some(page) = std::mem::replace(head, pages.next().transpose().map_err(typed)?)
         {
-            let hole_bytes = (page.key.block - std::mem::replace(&mut next_block, page.key.block + 1)) as usize * page.image.len();
+            let hole_bytes =
+                (page.key.block - std::mem::replace(&mut next_block, page.key.block + 1)) as usize * page.image.len();
             bytes.resize(bytes.len() + hole_bytes, 0);
             bytes.extend_from_slice(&page.image);
             waiting.push_back((*id, page));
@@ -127,20 +143,43 @@ fn write_filtered(writer: &mut PlanWriter<'_>, groups: &Groups<'_>, fork: ForkKe
             add(writer, id, passes.entry(id).or_default().push(page))?;
         }
         // Only what the waiting pages need is kept.
-        let needed_bytes = waiting.front().map_or(0, |(_, page)| (next_block - page.key.block) as usize * page.image.len());
+        let needed_bytes = waiting
+            .front()
+            .map_or(0, |(_, page)| (next_block - page.key.block) as usize * page.image.len());
         let done_bytes = filtered_bytes.min(bytes.len() - needed_bytes);
         bytes.drain(..done_bytes);
         filtered_bytes -= done_bytes;
         if is_end {
             assert!(waiting.is_empty(), "a filter completes the file at its end");
-            return passes.into_iter().try_for_each(|(id, pass)| add(writer, id, pass.finish()));
+            return passes
+                .into_iter()
+                .try_for_each(|(id, pass)| add(writer, id, pass.finish()));
         }
     }
 }
 
-fn add(writer: &mut PlanWriter<'_>, group: GroupId, parts: impl IntoIterator<Item = (VersionCursor, Versions)>) -> Result<()> {
-    for (from, Versions { next, runs, content, .. }) in parts {
-        writer.add(Part { group, from, next, runs, content }, &[])?;
+fn add(
+    writer: &mut PlanWriter<'_>,
+    group: GroupId,
+    parts: impl IntoIterator<Item = (VersionCursor, Versions)>,
+) -> Result<()> {
+    for (
+        from,
+        Versions {
+            next, runs, content, ..
+        },
+    ) in parts
+    {
+        writer.add(
+            Part {
+                group,
+                from,
+                next,
+                runs,
+                content,
+            },
+            &[],
+        )?;
     }
     Ok(())
 }

@@ -61,6 +61,10 @@ pub(super) struct Nodes {
     /// As it was last read. The archiver reads it before every change.
     ownership: Ownership,
     keys: watch::Receiver<KeyState>,
+    /// The position of the last hold.
+    held: Option<Position>,
+    /// The store is on the cluster's disk, and that is full.
+    is_disk_full: bool,
 }
 
 fn of_source(error: anyhow::Error) -> ArchiveError {
@@ -83,6 +87,8 @@ impl Nodes {
             description: None,
             ownership: Ownership::default(),
             keys: keys::follow(layout)?,
+            held: None,
+            is_disk_full: false,
         };
         // The first report already names the omitted files.
         nodes.settings_files()?;
@@ -93,6 +99,17 @@ impl Nodes {
     pub(super) fn take_key_change(&mut self) -> bool {
         let state = self.keys.borrow_and_update();
         state.has_changed() && matches!(*state, KeyState::Ready(_))
+    }
+
+    /// Nothing is held for a store that waits for room on the cluster's own disk, because a dropped table could not free any.
+    pub(super) fn note_store(&mut self, is_full: bool) {
+        let is_disk_full = is_full && self.settings.location.shares_disk_with(self.layout.directory());
+        if std::mem::replace(&mut self.is_disk_full, is_disk_full) != is_disk_full
+            && let Some(Err(error)) = self.held.map(|position| self.hold(position))
+        {
+            tracing::warn!(%error, "backup.hold");
+            self.is_disk_full = !is_disk_full;
+        }
     }
 
     /// The writer keeps nothing for the backup any more.
@@ -433,10 +450,15 @@ impl Source for Nodes {
     }
 
     fn hold(&mut self, position: Position) -> Result<(), ArchiveError> {
+        self.held = Some(position);
         let hold = BackupHold {
             epoch: position.epoch.raw(),
             lsn: position.lsn.raw(),
-            backlog_bytes: self.settings.backlog_bytes,
+            backlog_bytes: if self.is_disk_full {
+                0
+            } else {
+                self.settings.backlog_bytes
+            },
         };
         let (control, runtime) = (self.source.control(), &self.runtime);
         let told = || {

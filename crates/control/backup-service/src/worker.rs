@@ -6,10 +6,10 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use archive::{ArchiveError, Archiver, Catalog, Leased, Progress, Task};
+use archive::{ArchiveError, Archiver, Catalog, Leased, Limits, Progress, Task, writer_mark};
 use control_api::error;
 use jiff::Timestamp;
-use object_store::Store;
+use object_store::{Store, Trouble};
 use tokio::sync::watch;
 use units::Lsn;
 
@@ -17,6 +17,7 @@ use super::config::Config;
 use super::jobs::{Job, Stage};
 use super::nodes::Nodes;
 use super::protocol::Request;
+use super::shared_disk::Retention;
 use super::{explain, metrics, report};
 use cluster_records::layout::Layout;
 use control_api::backups::{DeferredCleanup, Failure, Report};
@@ -24,8 +25,10 @@ use control_api::time::Time;
 
 /// Log that begins an increment before its time.
 pub const INCREMENT_LOG_BYTES: u64 = 64 << 20;
-/// Between two looks at whether something is due.
-const IDLE_PAUSE: Duration = Duration::from_millis(100);
+/// Before a task that waits for another one goes on.
+const WAITING_PAUSE: Duration = Duration::from_millis(100);
+/// Between two looks at the writer's state and the keys.
+pub(super) const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while the cluster is paused, and no log accumulates.
 pub(super) const PAUSED_INTERVAL: Duration = Duration::from_secs(5);
 /// Before an increment that failed goes on, and before a long upload does.
@@ -57,6 +60,8 @@ pub(super) struct Told {
     pub(super) report: Report,
     /// Where the last increment ends.
     end: Option<Lsn>,
+    /// The store, once it has this process's mark.
+    pub(super) marked: Option<Arc<dyn Store>>,
 }
 
 impl Told {
@@ -80,6 +85,7 @@ pub(super) struct Worker {
     store: Arc<dyn Store>,
     nodes: Nodes,
     every: Duration,
+    retention: Retention,
     due: BTreeMap<Task, Instant>,
     /// When the increment began that has not ended.
     increment_began: Option<Instant>,
@@ -92,6 +98,8 @@ pub(super) struct Worker {
     unrestorable: Option<Failure>,
     /// The revision of the catalog that was published last.
     published: u64,
+    /// When the repository's mark has to be renewed, in microseconds since 1970.
+    mark_due_us: u64,
     tell: watch::Sender<Told>,
 }
 
@@ -109,12 +117,16 @@ impl Worker {
             return refuse_all(&nodes, queue, &tell);
         }
         let mut worker = Worker {
-            archiver: Archiver::new(settings.keep_seconds.saturating_mul(1_000_000)),
+            archiver: Archiver::new(
+                settings.keep_seconds.saturating_mul(1_000_000),
+                Limits::for_interval(settings.every_seconds * 1_000_000),
+            ),
             store: (settings.location.open(&settings.access))
                 .map_err(|error| explain(error.into()))?
                 .into(),
             nodes,
             every: Duration::from_secs(settings.every_seconds),
+            retention: Retention::new(layout, settings),
             due: [(Task::Increment, Instant::now())].into(),
             increment_began: None,
             postponed_since: BTreeMap::new(),
@@ -123,6 +135,7 @@ impl Worker {
             troubles: BTreeMap::new(),
             unrestorable: None,
             published: 0,
+            mark_due_us: 0,
             tell,
         };
         tracing::info!(url = %settings.location, "backup.start");
@@ -135,7 +148,7 @@ impl Worker {
             let longest = if writer.borrow().is_paused {
                 PAUSED_INTERVAL
             } else {
-                IDLE_PAUSE
+                LOOK_INTERVAL
             };
             match queue.recv_timeout(next.unwrap_or(longest).min(longest)) {
                 Ok(job) => worker.jobs.push(job),
@@ -193,11 +206,13 @@ impl Worker {
             }
             // Each checkpoint would make the check that a client waits for begin again.
             Task::Reencrypt if self.job_in(Stage::Checking).is_some() => {
-                self.due.insert(task, Instant::now() + IDLE_PAUSE);
+                self.due.insert(task, Instant::now() + WAITING_PAUSE);
                 return;
             }
             Task::Increment if self.increment_began.is_none() => {
                 self.increment_began = Some(Instant::now());
+                let repository_bytes = self.tell.borrow().report.bytes;
+                self.archiver.set_keep_us(self.retention.next_us(repository_bytes));
                 for job in self.jobs.iter_mut().filter(|job| job.stage == Stage::Queued) {
                     job.enter(Stage::Uploading);
                     self.archiver.want_manifest();
@@ -207,7 +222,14 @@ impl Worker {
             _ => {}
         }
         let revision = self.archiver.revision();
-        let stepped = self.archiver.step(task, &*self.store, &mut self.nodes);
+        let mut stepped = self.archiver.step(task, &*self.store, &mut self.nodes);
+        if task == Task::Increment && stepped.is_ok() {
+            stepped = self.renew_mark().and(stepped);
+        }
+        if task == Task::Increment {
+            let is_full = matches!(&stepped, Err(ArchiveError::Store(error)) if error.trouble == Trouble::Full);
+            self.nodes.note_store(is_full);
+        }
         for scan in self.archiver.take_scans() {
             let store = self.store.clone();
             std::thread::spawn(move || scan.run(&*store));
@@ -233,7 +255,7 @@ impl Worker {
         }
         let pause = match stepped {
             Ok(Progress::GoesOn) => Some(Duration::ZERO),
-            Ok(Progress::Waits) => Some(if task == Task::Verify { SCAN_POLL } else { IDLE_PAUSE }),
+            Ok(Progress::Waits) => Some(if task == Task::Verify { SCAN_POLL } else { WAITING_PAUSE }),
             // No increment need come when the lease ends.
             Ok(Progress::Done) if task == Task::Sweep && self.archiver.leased().is_some() => Some(self.postpone(task)),
             Ok(Progress::Done) if task == Task::Reencrypt && self.is_reencrypting() => Some(self.postpone(task)),
@@ -244,6 +266,16 @@ impl Worker {
             Some(pause) => self.due.insert(task, Instant::now() + pause),
             None => self.due.remove(&task),
         };
+    }
+
+    /// It follows a successful step, so the repository is this cluster's.
+    fn renew_mark(&mut self) -> Result<(), ArchiveError> {
+        let now_us = Timestamp::now().as_microsecond().unsigned_abs();
+        if self.mark_due_us <= now_us {
+            self.mark_due_us = writer_mark::renew(&*self.store, now_us)?;
+            self.tell.send_modify(|told| told.marked = Some(self.store.clone()));
+        }
+        Ok(())
     }
 
     /// Returns the pause before the task's next turn, if it needs one.
@@ -385,7 +417,7 @@ impl Worker {
         let number = catalog.map(|catalog| catalog.manifest.number);
         let is_new = self.published != self.archiver.revision();
         self.published = self.archiver.revision();
-        self.tell.send_modify(|Told { report, end }| {
+        self.tell.send_modify(|Told { report, end, .. }| {
             if is_new {
                 let before = self.unrestorable.take();
                 self.unrestorable = catalog.and_then(|catalog| report::trouble(catalog, before));

@@ -58,13 +58,6 @@ fn rules(ProxyEntry { port, definition }: &ProxyEntry) -> (u16, Arc<LoginRules>)
     (*port, Arc::new(LoginRules { users, requires_tls }))
 }
 
-/// Whether a client outside the private ranges could log in.
-pub fn admits_public_clients(network: &Network, cluster: &Cluster) -> bool {
-    let allowed = cluster.allow.applied_to(network).allow;
-    let mut ends = allowed.iter().flat_map(|one| [one.network(), one.broadcast()]);
-    network.is_remote() && !cluster.exposure.is_private && ends.any(|end| !end.is_loopback() && !proxy::is_private(end))
-}
-
 /// Fails if a program listens on this port at all addresses, so that no cluster can have it at its own.
 pub fn check_shared_port(port: u16) -> std::io::Result<()> {
     // No DB proxy has this number.

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result};
 use cluster_records::layout::{Cluster, EndpointEntry, InstanceEntry, Layout, Selection};
-use control_api::hosts::{Setting, SettingKey};
+use cluster_records::restrictions::Restrictions;
+use control_api::hosts::{INHERIT, Setting, SettingKey};
 use control_api::instances::{EndpointKind, SetPasswordSchedule};
 use control_api::parameters::Parameters;
 use control_api::scaling::ScalingSettings;
@@ -121,6 +122,23 @@ impl Description {
         entry
             .map(|(_, text)| serde_json::from_slice(text).context("the backup's description of its cluster"))
             .transpose()
+    }
+
+    /// Who may connect to it.
+    pub fn restrictions(&self) -> Result<Restrictions> {
+        let mut restrictions = Restrictions::default();
+        for setting in &self.settings {
+            match setting {
+                Setting::EndpointAllow(list) if list.iter().all(|network| network != INHERIT) => {
+                    let networks = list.iter().map(|network| network.parse()).collect::<Result<_, _>>();
+                    restrictions.networks = Some(networks.context("the backup's endpoint-allow")?);
+                }
+                Setting::PublicAccess(is_public) => restrictions.is_private = !is_public,
+                Setting::IamAuthentication(is_on) => restrictions.refuses_tokens = !is_on,
+                _ => {}
+            }
+        }
+        Ok(restrictions)
     }
 
     /// What every copy of the data inherits: the names of the master user and of its database.

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use cluster_records::engine_name::{EngineName, MariadbMajor, Series};
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
-use bytes::Bytes;
 use compute::InstanceError;
 use compute::copy_rules::CopyRules;
 use compute_postgresql::config::InstanceConfig;
@@ -266,6 +266,11 @@ fn run_trial(command: &mut Command, scratch: &Path, input: &str) -> Result<(Opti
         output.status.success().then(|| text(&output.stdout)),
         text(&output.stderr),
     ))
+}
+
+/// Whether an instance of this host has rows that survive its restart, but not a failover.
+pub fn has_unlogged_rows(layout: &Layout, instance: &str) -> bool {
+    compute_postgresql::has_unlogged_rows(&layout.instances_folder().join(instance).join("data"))
 }
 
 /// The alias for the folder from which the writer's server resolves relative paths.

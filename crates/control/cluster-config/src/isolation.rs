@@ -42,6 +42,15 @@ pub fn was_in_effect(layout: &Layout) -> Result<bool> {
     acl::admits_servers(layout.home().directory()).context("read the directory's ACL")
 }
 
+/// Why the next agent could not isolate servers that were isolated so far, and are still meant to be.
+pub fn obstacle_to_continuing(home: &Layout) -> Result<Option<String>> {
+    let would_end = is_enabled(home)
+        && was_in_effect(home)?
+        && !namespace::contains(std::process::id())
+        && namespace_to_enter(home)?.is_none();
+    Ok(would_end.then(|| obstacle(home)))
+}
+
 /// Called by the agent while it has one thread, before it starts a daemon.
 pub fn prepare_agent(home: &Layout) -> Result<()> {
     if let Some(path) = namespace_to_enter(home)? {

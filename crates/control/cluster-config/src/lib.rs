@@ -22,6 +22,7 @@ pub mod setup;
 pub mod shared_files;
 mod shared_volumes;
 pub mod stored_settings;
+pub mod temporary;
 pub mod this_host;
 
 #[cfg(test)]

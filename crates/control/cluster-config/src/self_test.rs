@@ -79,7 +79,7 @@ impl Scratch {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?.port();
         let engine = self.series.engine();
         let options = format!(
-            "up --engine {} --engine-version {} --readers 1 --port {port}",
+            "up --engine {} --engine-version {} --readers 1 --no-backup --temporary --isolation off --port {port}",
             engine.title(),
             self.series.version()
         );

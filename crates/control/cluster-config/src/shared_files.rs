@@ -99,6 +99,17 @@ pub fn update_secret(
     files.write(name, content.as_deref())
 }
 
+/// The secrets of this cluster.
+#[derive(Debug)]
+pub struct ClusterSecrets(pub Layout);
+
+impl compute::secrets::Secrets for ClusterSecrets {
+    fn create(&self, name: &str, content: &[u8]) -> std::io::Result<()> {
+        update_secret(&self.0, name, |present| Ok(Some(present.unwrap_or(content).to_vec())))
+            .map_err(std::io::Error::other)
+    }
+}
+
 /// Replaces a settings file in that way, unless its content is no longer `previous`.
 pub(crate) fn replace(layout: &Layout, name: &str, previous: &[u8], next: &[u8]) -> Result<()> {
     update(layout, name, |latest| {

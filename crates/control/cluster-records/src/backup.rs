@@ -21,6 +21,9 @@ pub struct BackupSettings {
     pub every_seconds: u64,
     /// The most WAL that storage nodes keep while the repository lacks it.
     pub backlog_bytes: u64,
+    /// Nobody has asked for it. It follows the default store, and its history is deleted with its cluster.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_automatic: bool,
 }
 
 /// The name of a cluster's repository in the default store. The id separates it from earlier clusters of the same name.

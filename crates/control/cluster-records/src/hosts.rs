@@ -143,3 +143,11 @@ impl Hosts {
         self.members.iter().filter(|(name, _)| **name != self.own)
     }
 }
+
+/// Whether this host serves the endpoints.
+pub fn has_endpoints(layout: &Layout) -> Result<bool> {
+    Ok(
+        Hosts::load(layout)?
+            .is_none_or(|hosts| hosts.has_role(HostRole::Endpoint) || hosts.has_role(HostRole::Compute)),
+    )
+}

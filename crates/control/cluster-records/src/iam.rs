@@ -61,6 +61,7 @@ pub fn forget(store: &dyn Store, id: &str) -> Result<()> {
     records::delete(store, &[record_of(id)])
 }
 
-fn record_of(id: &str) -> String {
+/// The key of the setting of the cluster with this ID.
+pub fn record_of(id: &str) -> String {
     format!("{WATCHED_PREFIX}iam-authentication/{id}")
 }

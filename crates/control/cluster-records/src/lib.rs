@@ -29,6 +29,7 @@ pub mod programs;
 pub mod records;
 pub mod region_files;
 pub mod regions;
+pub mod restrictions;
 pub mod software;
 pub mod upgrade;
 mod urls;

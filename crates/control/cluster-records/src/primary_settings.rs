@@ -24,6 +24,9 @@ pub struct PrimarySettings {
     pub files: Vec<(String, Vec<u8>)>,
     /// The administrator's name, password and rotation schedule.
     pub credentials: Credentials,
+    /// Who may connect.
+    #[serde(default)]
+    pub restrictions: crate::restrictions::Restrictions,
     /// The range of serverless instances.
     pub capacity: Option<CapacityRange>,
     /// The size of a protection group.

@@ -19,6 +19,8 @@ mod writers;
 
 use std::io::Write;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -48,6 +50,7 @@ pub type Scanners = Vec<Arc<dyn storage_node::Scanner>>;
 /// Runs a daemon to its end.
 pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners: Scanners) -> ExitCode {
     leave_session();
+    io::reserve::adopt(&reserve_folder(layout, kind, name));
     if let Err(error) = telemetry::log_to(&layout.log_file(name)) {
         print_error(format_args!("{}: {error}", layout.log_file(name).display()));
         return ExitCode::FAILURE;
@@ -68,6 +71,22 @@ pub fn run(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanner
             ExitCode::FAILURE
         }
     }
+}
+
+/// The host's directory, unless this is a storage node on another disk. A node whose settings cannot be read reports that itself.
+fn reserve_folder(layout: &Layout, kind: Kind, name: &str) -> PathBuf {
+    let home = layout.home().directory().to_owned();
+    let device = |path: &Path| {
+        path.ancestors()
+            .find_map(|path| path.metadata().ok())
+            .map(|found| found.dev())
+    };
+    let of_node = || configuration::of_storage(layout, &Cluster::load(layout).ok()?, name).ok();
+    let own = (kind == Kind::Storage)
+        .then(of_node)
+        .flatten()
+        .map(|node| node.directory);
+    own.filter(|own| device(own) != device(&home)).unwrap_or(home)
 }
 
 /// A session of its own: what is sent to a terminal's processes is not meant for a daemon. Nor is the SIGHUP that the kernel
@@ -192,6 +211,7 @@ fn serve(layout: &Layout, kind: Kind, name: &str, serve_api: ServeApi, scanners:
             Kind::Instance => {
                 let mut config = configuration::of_instance(layout, &cluster, name)?;
                 config.pause_policy = pausing::policy(layout.clone());
+                config.secrets = Some(Arc::new(cluster_config::shared_files::ClusterSecrets(layout.clone())));
                 config.site = Some(site::of(layout));
                 server_audit::serve(&config.instance_directory())?;
                 config.transfer_rate = cluster_config::agent_settings::transfer_rate(layout.home());

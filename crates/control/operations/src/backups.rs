@@ -1,7 +1,9 @@
 //! Operations on backups, snapshots and exports.
 
+pub(crate) mod automatic;
 mod continuous;
 mod default_store;
+pub(crate) mod generated_key;
 mod import;
 mod listing;
 mod pruning;

@@ -11,6 +11,7 @@ mod group_backtrack;
 pub mod jobs;
 mod lifecycle;
 mod reconfiguration;
+pub(crate) mod restrictions;
 pub(crate) mod surplus;
 mod timelines;
 
@@ -20,7 +21,7 @@ use serde_json::Value;
 
 use crate::context::Context;
 pub(crate) use description::listed;
-pub(crate) use lifecycle::{has_endpoints, start_notices, wait_for_additional};
+pub(crate) use lifecycle::{start_notices, wait_for_additional};
 
 pub(crate) fn dispatch(context: &Context<'_>, request: ClusterRequest) -> Result<Value> {
     match request {

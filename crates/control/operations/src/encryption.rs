@@ -16,6 +16,7 @@ use daemon_clients::keys::{self, KeyFile, KeySource};
 use daemon_clients::wait::Wait;
 use serde_json::Value;
 
+use crate::backups::generated_key;
 use crate::context::{Change, Context};
 use crate::hosts::processes;
 use crate::key_options;
@@ -85,6 +86,7 @@ impl Change for RotateKey {
 fn prepare_encryption(context: &Context<'_>, request: &EnableEncryption) -> Result<(Layout, KeySource)> {
     let (source, layout) = (key_options::parse(context, &request.key)?, ready_cluster(context)?);
     require_no_other_key(&layout, &source)?;
+    generated_key::check_new_key(&layout, &source.master)?;
     Ok((layout, source))
 }
 
@@ -108,6 +110,9 @@ fn prepare_rotation(context: &Context<'_>, request: &RotateKey) -> Result<(Layou
     let record = KeyFile::record_of(&layout)?.ok_or_else(
         || error!(InvalidState, "{} is not encrypted", layout.name(); "`borealis encryption on --key KEY` encrypts it"),
     )?;
+    wanted
+        .iter()
+        .try_for_each(|wanted| generated_key::check_new_key(&layout, &wanted.master))?;
     Ok((layout, record.current.source(), wanted))
 }
 

@@ -16,6 +16,7 @@ pub(crate) mod destination;
 mod findings;
 pub(crate) mod import;
 mod inspection;
+mod login_rules;
 mod server;
 mod settings;
 mod source;

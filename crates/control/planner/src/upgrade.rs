@@ -31,6 +31,9 @@ pub struct Daemon {
     pub is_outdated: bool,
     /// The program of its database server was replaced after the server started.
     pub is_engine_outdated: bool,
+    /// It is a writer with rows that a failover would lose.
+    #[serde(default)]
+    pub has_unlogged_rows: bool,
     /// Whether it works.
     pub condition: Condition,
 }
@@ -125,7 +128,7 @@ pub fn steps(hosts: &[Host], direction: Direction) -> Vec<Step> {
         readers.any(|reader| reader.id.cluster == writer.id.cluster && reader.condition == Condition::Ready)
     };
     steps.extend(later.into_iter().map(|daemon| match daemon.role {
-        Role::Writer if has_successor(daemon) => Step::HandOver(daemon.id.clone()),
+        Role::Writer if has_successor(daemon) && !daemon.has_unlogged_rows => Step::HandOver(daemon.id.clone()),
         _ => restart(daemon),
     }));
     steps
@@ -215,6 +218,7 @@ mod tests {
             role: *role,
             is_outdated: true,
             is_engine_outdated: false,
+            has_unlogged_rows: false,
             condition: Condition::Ready,
         };
         Host {
@@ -249,6 +253,13 @@ mod tests {
             described(&hosts, Upgrade),
             "restart Reader of clone on a, restart Writer on a"
         );
+    }
+
+    #[test]
+    fn a_writer_with_unlogged_rows_restarts_and_keeps_them() {
+        let mut hosts = [host("a", false, &[Writer, Reader])];
+        hosts[0].daemons[0].has_unlogged_rows = true;
+        assert_eq!(described(&hosts, Upgrade), "restart Reader on a, restart Writer on a");
     }
 
     #[test]

@@ -70,6 +70,8 @@ fn call(host: &Host, name: &str, record: &ClusterRecord, restore: &Restore) -> C
                 store: StoreOptions::stored(),
             };
             Request::of(RestoreCluster {
+                // A task of its own starts the backup.
+                without_backup: true,
                 options,
                 source,
                 with_jobs,

@@ -116,7 +116,7 @@ pub(crate) struct InstanceRecord {
 
     // Networks.
     pub(crate) is_publicly_accessible: bool,
-    /// Clients outside the private ranges are refused. Earlier releases only recorded the previous field.
+    /// Clients outside the private ranges are refused.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_private: bool,
 

@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::model::aspect::{Aspect, Occasion, Step, extend};
 use crate::model::db_cluster::DbCluster;
+use crate::model::inventory::{self, Inventory};
 use crate::model::names::Kind;
 use crate::model::records::InstanceRecord;
 use crate::model::tasks::Task;
@@ -143,6 +144,28 @@ pub(crate) fn apply_public_access(step: &Step<'_>) -> Result<()> {
     if step.cluster.require_actual()?.exposure.is_private != is_private {
         let setting = Setting::PublicAccess(!is_private);
         step.run(SetConfig { setting })?;
+    }
+    Ok(())
+}
+
+/// Makes the instances private that are described so because they were created without remote access.
+pub(crate) fn close_private_instances(host: &Host) -> Result<()> {
+    if !host.home.network()?.is_remote() {
+        return Ok(());
+    }
+    let is_open = |instance: &InstanceRecord| !instance.is_publicly_accessible && !instance.is_private;
+    // Only a cluster of the API has a master user.
+    let applies = |cluster: &&DbCluster| cluster.record.master_username.is_some() && cluster.actual.is_some();
+    for cluster in Inventory::load(host)?.clusters.iter().filter(applies) {
+        if cluster.lasting_instances().any(is_open) {
+            let setting = Setting::PublicAccess(false);
+            host.run(Some(&cluster.name), SetConfig { setting })?;
+            inventory::update(host, &cluster.name, |cluster| {
+                let instances = cluster.record.instances.iter_mut();
+                instances.for_each(|instance| instance.is_private = !instance.is_publicly_accessible);
+                Ok(())
+            })?;
+        }
     }
     Ok(())
 }

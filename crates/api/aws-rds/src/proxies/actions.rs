@@ -54,7 +54,7 @@ fn create(call: &Call<'_>) -> Result<Value> {
     settings::configure(call, &mut proxy)?;
     records::update(call.host, |proxies| {
         require_unique(proxies, &proxy)?;
-        proxy.default_endpoint.number = Some(endpoints::free_number(proxies)?);
+        proxy.default_endpoint.number = endpoints::free_number(proxies)?;
         if PROXIES_MAX <= proxies.len() {
             refuse!(
                 "DBProxyQuotaExceededFault",
@@ -131,7 +131,7 @@ fn description(host: &Host, inventory: &Inventory, proxy: &Proxy) -> Result<Valu
         "DefaultAuthScheme": "NONE",
         "Auth": proxy.auth,
         "RoleArn": proxy.role_arn,
-        "RequireTLS": proxy.requires_tls && (proxy.is_enforced() || host.home.network()?.enforces_tls()),
+        "RequireTLS": proxy.requires_tls,
         "IdleClientTimeout": settings::IDLE_TIMEOUT_SECONDS,
         "DebugLogging": false,
         "UpdatedDate": proxy.updated_at,

@@ -5,7 +5,6 @@ use api_service::{Action, Call, Host, listing, refuse};
 use aws_ec2::vpc;
 use cluster_records::addresses::OwnAddress;
 use cluster_records::identity::{new_id, random_hex};
-use cluster_records::network::Alias;
 use control_api::time::Time;
 use serde_json::{Value, json};
 
@@ -63,7 +62,7 @@ pub(super) fn requested(
         id: format!("prx-endpoint-{}", new_id()?),
         name: name.to_owned(),
         created_at: Some(Time::now()),
-        number: Some(free_number(existing)?),
+        number: free_number(existing)?,
         subnets: subnet_groups::existing_subnets(&call.input.texts("VpcSubnetIds"))?,
         is_read_only: match call.input.text("TargetRole") {
             None | Some("READ_WRITE") => false,
@@ -95,7 +94,7 @@ pub(super) fn free_number(existing: &[Proxy]) -> Result<u16> {
             && existing
                 .iter()
                 .flat_map(Proxy::all_endpoints)
-                .all(|one| one.number != Some(number))
+                .all(|one| one.number != number)
         {
             return Ok(number);
         }
@@ -104,12 +103,8 @@ pub(super) fn free_number(existing: &[Proxy]) -> Result<u16> {
 
 /// The members that the shapes `DBProxy` and `DBProxyEndpoint` share.
 pub(super) fn shared_members(host: &Host, inventory: &Inventory, proxy: &Proxy, endpoint: &Endpoint) -> Result<Value> {
-    let own = endpoint.number.map(OwnAddress::of_proxy);
-    let addresses = Addresses::including(host, own.as_slice())?;
-    let address = match own {
-        Some(own) => addresses.of_own(&own),
-        None => addresses.of_shared(endpoint.is_read_only.then_some(Alias::READER)),
-    };
+    let own = OwnAddress::of_proxy(endpoint.number);
+    let address = Addresses::including(host, std::slice::from_ref(&own))?.of_own(&own);
     Ok(json!({
         "DBProxyName": proxy.name,
         "Status": "available",

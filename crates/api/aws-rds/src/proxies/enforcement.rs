@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use api_service::{ApiError, Host};
 use control_api::instances::{ProxyEndpoint, SetProxyEndpoints};
 
-use crate::networking::{addresses, warnings};
+use crate::networking::{addresses, network};
 use crate::proxies::records::{self, Proxy};
 
 /// How soon a changed secret takes effect, and a change that has failed is repeated.
@@ -19,17 +19,18 @@ const INTERVAL: Duration = Duration::from_secs(10);
 struct Applying(Mutex<()>);
 
 pub(crate) fn start(host: &Arc<Host>) -> Result<()> {
-    let mut has_warned = false;
+    let mut are_instances_checked = false;
     host.every("rds-proxies", INTERVAL, move |host| {
         if !host.is_coordinator() {
             return Ok(());
         }
-        if !has_warned {
-            warnings::of_public_instances(host)?;
-            warn_of_earlier_proxies(host)?;
-            has_warned = true;
+        let applied = apply(host);
+        // Remote access changes only at a start.
+        if !are_instances_checked {
+            network::close_private_instances(host)?;
+            are_instances_checked = true;
         }
-        apply(host)
+        applied
     })
 }
 
@@ -85,28 +86,11 @@ fn endpoints(host: &Host, proxy: &Proxy) -> Result<Vec<ProxyEndpoint>> {
             credentials => users.extend([credentials?.username]),
         }
     }
-    let definitions = proxy.all_endpoints().filter_map(|endpoint| {
-        Some(ProxyEndpoint {
-            number: endpoint.number?,
-            is_read_only: endpoint.is_read_only,
-            users: users.clone(),
-            requires_tls: proxy.requires_tls,
-        })
+    let definitions = proxy.all_endpoints().map(|endpoint| ProxyEndpoint {
+        number: endpoint.number,
+        is_read_only: endpoint.is_read_only,
+        users: users.clone(),
+        requires_tls: proxy.requires_tls,
     });
     Ok(definitions.collect())
-}
-
-fn warn_of_earlier_proxies(host: &Host) -> Result<()> {
-    let proxies = records::load(host)?;
-    let inventory = records::inventory(host, &proxies)?;
-    for proxy in proxies.iter().filter(|proxy| !proxy.is_enforced()) {
-        let message = format!(
-            "the DB proxy {} is from an earlier release, so it enforces neither Auth nor READ_ONLY; delete it and create it again",
-            proxy.name
-        );
-        proxy
-            .cluster(&inventory)
-            .map_or(Ok(()), |cluster| warnings::record(host, &cluster.name, &message))?;
-    }
-    Ok(())
 }

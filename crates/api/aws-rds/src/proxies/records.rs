@@ -46,9 +46,8 @@ pub(super) struct Endpoint {
     pub(super) name: String,
     pub(super) created_at: Option<Time>,
     pub(super) is_read_only: bool,
-    /// It determines the address. An endpoint of an earlier release has none, and is another name for its target's endpoint.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) number: Option<u16>,
+    /// It determines the address, and is never 0.
+    pub(super) number: u16,
     pub(super) subnets: BTreeSet<String>,
     /// The groups that a target must have. With none, it may have any.
     pub(super) security_groups: BTreeSet<String>,
@@ -77,11 +76,6 @@ impl Proxy {
         std::iter::once(&self.default_endpoint).chain(&self.endpoints)
     }
 
-    /// Whether its endpoints are its own, so that they can enforce its settings.
-    pub(super) fn is_enforced(&self) -> bool {
-        self.default_endpoint.number.is_some()
-    }
-
     /// The kind and the ID of each of its parts that can have tags.
     pub(super) fn resources(&self) -> impl Iterator<Item = (Kind, &str)> {
         let endpoints = self.all_endpoints().map(|one| (Kind::ProxyEndpoint, one.id.as_str()));
@@ -96,7 +90,21 @@ impl Proxy {
 }
 
 pub(super) fn load(host: &Host) -> Result<Vec<Proxy>> {
-    Ok(TABLE.get(host, RECORD)?.unwrap_or_default())
+    let mut proxies = TABLE.get(host, RECORD)?.unwrap_or_default();
+    complete_numbers(&mut proxies);
+    Ok(proxies)
+}
+
+/// Gives the lowest free numbers to the endpoints that were stored without one.
+fn complete_numbers(proxies: &mut [Proxy]) {
+    let taken = BTreeSet::from_iter(proxies.iter().flat_map(Proxy::all_endpoints).map(|one| one.number));
+    let free = (1..=u16::MAX).filter(|number| !taken.contains(number));
+    let endpoints = proxies
+        .iter_mut()
+        .flat_map(|proxy| std::iter::once(&mut proxy.default_endpoint).chain(&mut proxy.endpoints));
+    for (endpoint, number) in endpoints.filter(|one| one.number == 0).zip(free) {
+        endpoint.number = number;
+    }
 }
 
 /// An inventory that has the targets of these proxies.
@@ -110,7 +118,11 @@ pub(super) fn inventory<'a>(host: &Host, proxies: impl IntoIterator<Item = &'a P
 
 /// Changes the proxies atomically. `change` may be called several times.
 pub(super) fn update<R>(host: &Host, mut change: impl FnMut(&mut Vec<Proxy>) -> Result<R>) -> Result<R> {
-    TABLE.update(host, RECORD, |stored| change(stored.get_or_insert_default()))
+    TABLE.update(host, RECORD, |stored| {
+        let proxies = stored.get_or_insert_default();
+        complete_numbers(proxies);
+        change(proxies)
+    })
 }
 
 /// The index of the proxy in the parameter `DBProxyName`.
@@ -131,5 +143,19 @@ pub(super) fn selected(call: &Call<'_>) -> Result<Vec<Proxy>> {
     match call.input.has("DBProxyName") {
         true => Ok(vec![find(call)?]),
         false => load(call.host),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_that_were_stored_without_numbers_get_free_ones() {
+        let stored = r#"[{"default_endpoint": {}, "endpoints": [{"number": 2}, {}]}, {"default_endpoint": {}}]"#;
+        let mut proxies: Vec<Proxy> = serde_json::from_str(stored).unwrap();
+        complete_numbers(&mut proxies);
+        let numbers = proxies.iter().flat_map(Proxy::all_endpoints).map(|one| one.number);
+        assert_eq!(Vec::from_iter(numbers), [1, 2, 3, 4]);
     }
 }

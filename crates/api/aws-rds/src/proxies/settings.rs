@@ -40,12 +40,6 @@ pub(super) fn configure(call: &Call<'_>, proxy: &mut Proxy) -> Result<()> {
             "IdleClientTimeout has no effect in Borealis. Leave it out, and set the cluster's parameter idle_session_timeout or wait_timeout."
         );
     }
-    if input.flag("RequireTLS") == Some(true) && !proxy.is_enforced() && !call.host.home.network()?.enforces_tls() {
-        refuse!(
-            COMBINATION,
-            "A DB proxy of an earlier release cannot enforce RequireTLS. Delete it, and create it again."
-        );
-    }
     proxy.requires_tls = input.flag("RequireTLS").unwrap_or(proxy.requires_tls);
     if let Some(arn) = input.text("RoleArn") {
         if !arn.starts_with("arn:") || ARN_BYTES_MAX < arn.len() {

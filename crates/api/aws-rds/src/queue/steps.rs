@@ -85,6 +85,9 @@ pub(crate) fn run(step: &Step<'_>, task: &Task) -> Result<()> {
 
 fn create_cluster(step: &Step<'_>) -> Result<()> {
     let request = CreateCluster {
+        // A task of its own starts the backup.
+        without_backup: true,
+        import_hba: None,
         options: step.cluster.requested_options(),
         engine: step.cluster.record.engine,
         engine_version: Some(step.cluster.series().version()),

@@ -119,7 +119,7 @@ impl Archiver {
             revision: self.revision + 1,
             wants_manifest: self.wants_manifest,
             verification: self.verification.take(),
-            ..Archiver::with_limits(self.keep_us, self.limits)
+            ..Archiver::new(self.keep_us, self.limits)
         };
     }
 
@@ -161,9 +161,8 @@ impl Archiver {
         if let Some(increment) = increment.filter(|increment| !increment.is_beside()) {
             let mut then = catalog.clone();
             then.manifest.increments.push(increment);
-            manifest.first = manifest
-                .first
-                .max(first_kept(&then, source.now_us().saturating_sub(self.keep_us)));
+            let since_us = then.retained_since(source.now_us(), self.keep_us, &self.limits);
+            manifest.first = manifest.first.max(first_kept(&then, since_us));
         }
         change(&mut manifest);
         update_ownership(source, |ownership| ownership.add(catalog.manifest.token, token))?;

@@ -7,9 +7,10 @@ use anyhow::Result;
 use clap::Args;
 use control_api::clusters::{Backtrack, BacktrackWindow, DescribeBacktrackWindow};
 use control_api::storage::describe_retention;
+use control_api::time::RecoveryTarget;
 use control_api::time::shown;
 
-use super::recovery_target::{self, ParsedTarget};
+use super::recovery_target;
 use crate::session::Session;
 
 const HELP: &str = "\
@@ -33,7 +34,7 @@ Examples:
 pub struct BacktrackArguments {
     /// A time, an age, or an LSN.
     #[arg(long, value_name = "TIME|LSN", value_parser = recovery_target::parse, allow_hyphen_values = true)]
-    to: Option<ParsedTarget>,
+    to: Option<RecoveryTarget>,
     /// Return to the end of the timeline that the last backtrack abandoned.
     #[arg(long)]
     undo: bool,
@@ -46,7 +47,7 @@ pub fn run(session: &Session, arguments: BacktrackArguments) -> Result<ExitCode>
     if arguments.list {
         return session.run(DescribeBacktrackWindow, print_window);
     }
-    let (began, to) = (Instant::now(), arguments.to.as_ref().map(ParsedTarget::resolve));
+    let (began, to) = (Instant::now(), arguments.to);
     session.run(Backtrack { to }, |done| {
         let (name, at, took) = (&done.cluster, shown(done.time.0), began.elapsed().as_secs_f64());
         if done.is_pending {

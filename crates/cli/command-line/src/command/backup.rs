@@ -133,6 +133,10 @@ pub fn run(session: &Session, arguments: BackupArguments) -> Result<ExitCode> {
         Some(BackupCommand::On { keep }) => session.run(BackUpToDefaultStore { keep_seconds: keep }, print_configured),
         Some(BackupCommand::Store { what }) => store::run(session, what),
         Some(BackupCommand::Prune(prune)) => {
+            let folder = prune.url.strip_prefix("file://").map(std::path::Path::new);
+            if folder.is_some_and(|folder| folder.starts_with(&session.directory)) {
+                crate::owner::continue_as_owner(&session.directory)?;
+            }
             let request = PruneRepository {
                 url: prune.url,
                 store: prune.access.options()?,

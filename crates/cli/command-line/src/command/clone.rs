@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::Args;
 use control_api::clusters::CloneCluster;
+use control_api::time::RecoveryTarget;
 
 use super::cluster::{CopyArguments, print_created};
-use super::recovery_target::{self, ParsedTarget};
+use super::recovery_target;
 use crate::session::Session;
 
 const HELP: &str = "\
@@ -32,14 +33,14 @@ pub struct CloneArguments {
     from: Option<String>,
     /// A time, an age or an LSN within the original's retention period [default: now]
     #[arg(long, value_name = "TIME|LSN", value_parser = recovery_target::parse, allow_hyphen_values = true)]
-    at: Option<ParsedTarget>,
+    at: Option<RecoveryTarget>,
 }
 
 pub fn run(session: &Session, arguments: CloneArguments) -> Result<ExitCode> {
     let request = CloneCluster {
         options: arguments.copy.new.options(),
         from: arguments.from,
-        at: arguments.at.as_ref().map(ParsedTarget::resolve),
+        at: arguments.at,
         with_jobs: arguments.copy.with_jobs,
     };
     session.run(request, print_created)

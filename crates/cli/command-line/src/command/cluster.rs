@@ -14,7 +14,7 @@ use units::ByteCount;
 
 use super::encryption::KeyArguments;
 use super::import_source::ImportOption;
-use crate::owner::continue_here_as_owner;
+use crate::owner::{continue_as_owner, continue_here_as_owner};
 use crate::session::Session;
 
 pub const HELP: &str = "\
@@ -54,6 +54,9 @@ pub enum ClusterCommand {
         /// The locale of PostgreSQL's databases, such as en_US.UTF-8 [default: C.UTF-8]
         #[arg(long, value_name = "LOCALE")]
         locale: Option<String>,
+        /// Do not start the automatic backup, which keeps one day in the default store.
+        #[arg(long)]
+        no_backup: bool,
         /// The number of readers [default: 1 with PostgreSQL]
         #[arg(long, value_name = "N")]
         readers: Option<usize>,
@@ -132,8 +135,9 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
             writers,
             import,
             locale,
+            no_backup,
         } => {
-            let import = import.source()?;
+            let (import_hba, import) = (import.hba_file()?, import.source()?);
             if import.is_some() {
                 continue_here_as_owner(&session.directory)?;
             }
@@ -144,6 +148,8 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
                 readers_count: readers,
                 writers_count: writers,
                 import,
+                import_hba,
+                without_backup: no_backup,
                 locale,
                 defaults: None,
             };
@@ -155,9 +161,13 @@ pub fn run(session: &Session, what: ClusterCommand) -> Result<ExitCode> {
         ClusterCommand::Start { name } => session.run(StartCluster { name }, print_started),
         ClusterCommand::Protect { name } => protect(session, name, true),
         ClusterCommand::Unprotect { name } => protect(session, name, false),
-        ClusterCommand::Remove { name } => session.run(RemoveCluster { name }, |removed| {
-            println!("{} is removed", removed.name)
-        }),
+        ClusterCommand::Remove { name } => {
+            // It prunes the automatic backup.
+            continue_as_owner(&session.directory)?;
+            session.run(RemoveCluster { name }, |removed| {
+                println!("{} is removed", removed.name)
+            })
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `borealis connection-string`: the one command that shows the password on a terminal.
+//! `borealis connection-string`: the one command whose text has the password.
 
 use std::process::ExitCode;
 
@@ -9,7 +9,7 @@ use crate::output;
 use crate::session::Session;
 
 pub const HELP: &str = "\
-Other commands mask the password on a terminal. This one also works while the cluster is stopped.
+Other commands mask the password, except with --json. This one also works while the cluster is stopped.
 
 Examples:
   psql \"$(borealis connection-string)\"

@@ -9,7 +9,7 @@ use control_api::time::{RecoveryTarget, shown};
 use control_api::{fail, word};
 use units::ByteCount;
 
-use super::recovery_target::{self, ParsedTarget};
+use super::recovery_target;
 use crate::session::Session;
 
 const HELP: &str = "\
@@ -33,11 +33,11 @@ Examples:
 pub struct EventsArguments {
     /// Show only the events since this time or age.
     #[arg(long, value_name = "TIME", value_parser = recovery_target::parse, allow_hyphen_values = true)]
-    since: Option<ParsedTarget>,
+    since: Option<RecoveryTarget>,
 }
 
 pub fn run(session: &Session, arguments: EventsArguments) -> Result<ExitCode> {
-    let since = match arguments.since.as_ref().map(ParsedTarget::resolve) {
+    let since = match arguments.since {
         Some(RecoveryTarget::Time(since)) => Some(since),
         Some(RecoveryTarget::Lsn(_)) => fail!(InvalidArgument, "--since takes a time or an age, not an LSN"),
         None => None,

@@ -4,6 +4,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -17,9 +18,16 @@ pub struct ImportOption {
     /// Copy a stopped PostgreSQL's data directory, a base backup, or the server at a postgres:// URL.
     #[arg(long, value_name = "DATADIR|URL")]
     import: Option<String>,
+    /// The login rules to import, if the source's pg_hba.conf cannot be read or includes other files.
+    #[arg(long, value_name = "FILE", requires = "import")]
+    import_hba: Option<PathBuf>,
 }
 
 impl ImportOption {
+    pub fn hba_file(&self) -> Result<Option<PathBuf>> {
+        Ok(self.import_hba.as_ref().map(std::path::absolute).transpose()?)
+    }
+
     /// If the value has a password or is a relative path, this repeats the command without them and does not return.
     pub fn source(&self) -> Result<Option<ImportSource>> {
         let Some(given) = &self.import else {

@@ -50,6 +50,12 @@ pub struct JoinArguments {
     /// The range of the daemons' own ports, such as 20000-20099 [default: from 15000]
     #[arg(long, value_name = "FIRST-LAST", value_parser = values::ports)]
     ports: Option<PortRange>,
+    /// Run database servers as users of their own, if root starts them [default: on]
+    #[arg(long, value_name = "on|off", value_parser = values::on_or_off)]
+    isolation: Option<bool>,
+    /// Accept directories in memory (tmpfs), whose data a restart of the machine deletes.
+    #[arg(long)]
+    temporary: bool,
     /// Stay in the foreground; SIGTERM or Ctrl-C stops this host.
     #[arg(long)]
     foreground: bool,
@@ -83,6 +89,7 @@ pub fn run(session: &Session, arguments: JoinArguments) -> Result<ExitCode> {
     session.refuse_idempotency_key("join")?;
     let mut settings = vec![Setting::Listen(values::list(arguments.listen))];
     settings.extend(arguments.advertise.map(values::list).map(Setting::Advertise));
+    settings.extend(arguments.isolation.map(Setting::Isolation));
     let request = StartHost {
         join: Some(JoinOptions {
             address: arguments.address,
@@ -94,6 +101,7 @@ pub fn run(session: &Session, arguments: JoinArguments) -> Result<ExitCode> {
         zone: Some(arguments.zone),
         gateway_port: arguments.gateway_port,
         ports: arguments.ports,
+        is_temporary: arguments.temporary,
         foreground: arguments.foreground,
         ..StartHost::default()
     };

@@ -3,8 +3,8 @@
 mod clock;
 mod zones;
 
-use control_api::time::{RecoveryTarget, shown};
-use jiff::civil::{DateTime, Time};
+use control_api::time::{RecoveryTarget, Time, shown};
+use jiff::civil::{self, DateTime};
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{SignedDuration, Timestamp, ToSpan, ZonedDateTime};
 use units::Lsn;
@@ -17,30 +17,16 @@ const FORMS: &str =
 /// A time of day that is further ahead than this is yesterday's. A nearer one is more likely a mistake, and is refused.
 const AHEAD_MAX: SignedDuration = SignedDuration::from_hours(3);
 
-/// A recovery target, as it was parsed.
-#[derive(Clone, PartialEq, Debug)]
-pub enum ParsedTarget {
-    /// What users saw then.
-    Time {
-        /// When.
-        at: Timestamp,
-        /// The local clock showed that time twice; this is the later one.
-        is_twice: bool,
-    },
-    /// The last flush up to here, of the present history.
-    Lsn(Lsn),
-}
-
 /// What `--to` and `--at` take. A time without an offset or a zone is local.
-pub fn parse(text: &str) -> Result<ParsedTarget, String> {
+pub fn parse(text: &str) -> Result<RecoveryTarget, String> {
     parse_at(text, &ZonedDateTime::now())
 }
 
-fn parse_at(text: &str, now: &ZonedDateTime) -> Result<ParsedTarget, String> {
+fn parse_at(text: &str, now: &ZonedDateTime) -> Result<RecoveryTarget, String> {
     let text = text.trim();
-    let exact = |at| ParsedTarget::Time { at, is_twice: false };
-    let target = if let Ok(lsn) = text.parse() {
-        ParsedTarget::Lsn(lsn)
+    let exact = |at| RecoveryTarget::Time(Time(at));
+    let target = if let Ok(lsn) = text.parse::<Lsn>() {
+        RecoveryTarget::Lsn(lsn.raw())
     } else if let Some(seconds) = text.strip_prefix('@') {
         exact(Timestamp::from_second(seconds.parse().map_err(|_| FORMS)?).map_err(|_| FORMS)?)
     } else if let Some(age) = values::span(text).filter(|_| text.starts_with('-') || text.contains(char::is_alphabetic))
@@ -48,17 +34,17 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<ParsedTarget, String> {
         // Without a sign or a word, `14:03:07` is a time of day, and `41:03:07` is a typing error.
         exact(now.checked_sub(age.abs()).map_err(|_| FORMS)?.timestamp())
     } else {
-        of_reading(&Reading::parse(text).ok_or(FORMS)?, now)?
+        exact(of_reading(&Reading::parse(text).ok_or(FORMS)?, now)?)
     };
     match target {
-        ParsedTarget::Time { at, .. } if now.timestamp() < at => Err(format!("{} is in the future", shown(at))),
-        ParsedTarget::Time { at, .. } if at < Timestamp::UNIX_EPOCH => Err(FORMS.to_owned()),
+        RecoveryTarget::Time(Time(at)) if now.timestamp() < at => Err(format!("{} is in the future", shown(at))),
+        RecoveryTarget::Time(Time(at)) if at < Timestamp::UNIX_EPOCH => Err(FORMS.to_owned()),
         target => Ok(target),
     }
 }
 
-fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<ParsedTarget, String> {
-    let time = reading.time.unwrap_or(Time::midnight());
+fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<Timestamp, String> {
+    let time = reading.time.unwrap_or(civil::Time::midnight());
     let written = reading.date.map(|date| date.to_datetime(time));
     let near = written.map_or(Ok(now.timestamp()), |written| now.time_zone().to_timestamp(written));
     let near = near.map_err(|_| FORMS)?;
@@ -79,46 +65,28 @@ fn of_reading(reading: &Reading<'_>, now: &ZonedDateTime) -> Result<ParsedTarget
         }
     });
     match (on_the_clock(local, zone)?, reading.offset, &named) {
-        (ParsedTarget::Time { at, .. }, Some(offset), Some(named)) if named.to_offset(at) != offset => Err(format!(
+        (at, Some(offset), Some(named)) if named.to_offset(at) != offset => Err(format!(
             "the offset {offset} contradicts the time zone: give only one of them"
         )),
-        (target, ..) => Ok(target),
+        (at, ..) => Ok(at),
     }
 }
 
-fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<ParsedTarget, String> {
-    let candidates = zone.to_ambiguous_timestamp(local);
-    let is_twice = match candidates.offset() {
-        AmbiguousOffset::Gap { .. } => return Err(format!("the clocks skipped {local}")),
-        offset => matches!(offset, AmbiguousOffset::Fold { .. }),
-    };
-    let at = candidates.later().map_err(|_| FORMS)?;
-    Ok(ParsedTarget::Time { at, is_twice })
+fn on_the_clock(local: DateTime, zone: &TimeZone) -> Result<Timestamp, String> {
+    match zone.to_ambiguous_timestamp(local).offset() {
+        AmbiguousOffset::Unambiguous { offset } => Ok(offset.to_timestamp(local).map_err(|_| FORMS)?),
+        AmbiguousOffset::Gap { .. } => Err(format!("the clocks skipped {local}")),
+        AmbiguousOffset::Fold { before, after } => Err(format!(
+            "the clocks showed that time twice: write {local}{before} for the earlier one, or {local}{after} for the later one"
+        )),
+    }
 }
 
 /// A time or an age, for an option that takes no LSN.
-pub fn time(text: &str) -> Result<control_api::time::Time, String> {
-    match parse(text)?.resolve() {
+pub fn time(text: &str) -> Result<Time, String> {
+    match parse(text)? {
         RecoveryTarget::Time(time) => Ok(time),
         RecoveryTarget::Lsn(_) => Err("a time or an age, not an LSN".to_owned()),
-    }
-}
-
-impl ParsedTarget {
-    /// The target. If the local clock showed that time twice, a note says which one is used.
-    pub fn resolve(&self) -> RecoveryTarget {
-        match *self {
-            ParsedTarget::Time { at, is_twice } => {
-                if is_twice {
-                    eprintln!(
-                        "note: the clocks here showed that time twice: the later one counts, {}",
-                        shown(at)
-                    );
-                }
-                RecoveryTarget::Time(control_api::time::Time(at))
-            }
-            ParsedTarget::Lsn(lsn) => RecoveryTarget::Lsn(lsn.raw()),
-        }
     }
 }
 
@@ -130,9 +98,8 @@ mod tests {
         let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone");
         let now = now.parse::<Timestamp>().expect("a time").to_zoned_datetime(berlin);
         parse_at(text, &now).map(|target| match target {
-            ParsedTarget::Time { at, is_twice: false } => at.to_string(),
-            ParsedTarget::Time { at, is_twice: true } => format!("{at}, the later"),
-            ParsedTarget::Lsn(lsn) => lsn.to_string(),
+            RecoveryTarget::Time(Time(at)) => at.to_string(),
+            RecoveryTarget::Lsn(lsn) => Lsn::from_raw(lsn).to_string(),
         })
     }
 
@@ -183,7 +150,7 @@ mod tests {
             ("10 minutes ago", "2026-12-18T13:05:00Z"),
             ("1d", "2026-12-17T13:15:00Z"),
             ("0/5a3c210", "0/5A3C210"),
-            ("2026-10-25 02:30", "2026-10-25T01:30:00Z, the later"),
+            ("2026-10-25T02:30:00+01", "2026-10-25T01:30:00Z"),
         ] {
             assert_eq!(check(text, "2026-12-18T13:15:00Z"), Ok(meant.to_owned()), "{text}");
         }
@@ -196,6 +163,8 @@ mod tests {
         let refusal = |text| check(text, "2026-12-18T13:15:00Z").expect_err(text);
         assert!(refusal("14:16").contains("in the future"));
         assert!(refusal("2026-03-29 02:30").contains("skipped"));
+        let both = "write 2026-10-25T02:30:00+02 for the earlier one, or 2026-10-25T02:30:00+01 for the later one";
+        assert!(refusal("2026-10-25 02:30").ends_with(both));
         for text in [
             "09:00 IST",
             "09:00 UTC+2",

@@ -8,16 +8,17 @@ use clap::Args;
 use control_api::clusters::{RestoreCluster, RestoreSource};
 use control_api::encryption::MasterKeyOptions;
 use control_api::require;
+use control_api::time::RecoveryTarget;
 
 use super::cluster::{CopyArguments, print_created};
-use super::recovery_target::{self, ParsedTarget};
+use super::recovery_target;
 use super::stores::AccessArguments;
 use crate::session::Session;
 
 const HELP: &str = "\
 A point-in-time restore creates a new cluster with everything that was committed by then, and the settings of that time; unlogged
 tables are empty. It answers before its data has arrived: pages are read from the store until everything is fetched, and `borealis
-status` shows the progress. It has its own endpoint and superuser password, and no backup. It writes only a lease to the store.
+status` shows the progress. It has its own endpoint, superuser password and backup. It writes only a lease to its source.
 
 An encrypted backup needs its master key. The new cluster is encrypted under the same one, unless --key names another.
 
@@ -41,6 +42,9 @@ pub struct RestoreArguments {
     /// Also bring back the original's readers, endpoints, options, tags and protection.
     #[arg(long)]
     with_configuration: bool,
+    /// Do not start the automatic backup, which keeps one day in the default store.
+    #[arg(long)]
+    no_backup: bool,
     #[command(flatten)]
     state: StateArguments,
 }
@@ -50,7 +54,7 @@ pub struct RestoreArguments {
 pub struct StateArguments {
     /// A time, an age or an LSN [default: the newest state of the backup]
     #[arg(long, value_name = "TIME|LSN", value_parser = recovery_target::parse, allow_hyphen_values = true)]
-    at: Option<ParsedTarget>,
+    at: Option<RecoveryTarget>,
     /// A snapshot in the backup.
     #[arg(long, value_name = "NAME", conflicts_with = "at")]
     snapshot: Option<String>,
@@ -120,7 +124,7 @@ impl StateArguments {
         Ok(RestoreSource {
             url: url.map(str::to_owned),
             link: (from == Some("-")).then(read_link).transpose()?,
-            at: self.at.as_ref().map(ParsedTarget::resolve),
+            at: self.at,
             snapshot: self.snapshot.clone(),
             fetch_first: self.fetch_first,
             backup_key: self.backup_key.options(),
@@ -142,6 +146,7 @@ pub fn run(session: &Session, arguments: RestoreArguments) -> Result<ExitCode> {
         source: arguments.state.source(arguments.from.as_deref())?,
         with_jobs: arguments.copy.with_jobs,
         with_configuration: arguments.with_configuration,
+        without_backup: arguments.no_backup,
     };
     session.run(request, |created| {
         print_created(created);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster_config::engines;
 use control_api::clusters::Event;
 use planner::failover::Cause;
 use planner::relocation::relocate;
@@ -19,7 +20,7 @@ pub(super) fn begin_if_due(instances: &mut BTreeMap<String, Instance>, host: Hos
             .serverless
             .as_ref()?
             .shortage(host)
-            .filter(|_| agent.may_move_instances())?;
+            .filter(|_| agent.may_move_instances() && !engines::has_unlogged_rows(&agent.layout, writer.name()))?;
         let offers = agent
             .host_names()
             .filter_map(|host| Some((host.to_owned(), agent.offer_of(host)?)));

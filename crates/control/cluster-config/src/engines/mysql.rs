@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use anyhow::Result;
+use bytes::Bytes;
 use cluster_records::engine_name::Series;
 use cluster_records::layout::{Cluster, Layout};
 use cluster_records::network::Network;
-use bytes::Bytes;
 use compute::InstanceError;
 use compute::copy_rules::CopyRules;
 use compute_mysql::config::{Config, LIBRARY};

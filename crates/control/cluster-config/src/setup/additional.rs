@@ -168,7 +168,7 @@ fn fill(layout: &Layout, cluster: &mut Cluster, new: &NewCluster) -> Result<Vec<
     if let Template::Secondary(settings) = &new.template {
         warnings = super::region::inherit(layout, cluster, settings)?;
     }
-    engine.prepare_remote_access(layout, &layout.network()?)?;
+    engine.prepare_remote_access(layout, &cluster.allow.applied_to(&layout.network()?))?;
     for name in [cluster.instances[0].name.as_str(), "proxy"].map(str::to_owned) {
         // Here it costs no sync of its own. The agent tries again, and warns.
         if let Err(error) = choose_metrics_address(cluster, &name) {

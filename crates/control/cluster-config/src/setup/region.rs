@@ -17,7 +17,7 @@ use cluster_records::network::{self, Network};
 use cluster_records::place::Place;
 use cluster_records::primary_settings::PrimarySettings;
 use cluster_records::regions::Regions;
-use cluster_records::{authority, files, global, records};
+use cluster_records::{authority, files, global, iam, records};
 use daemon_clients::keys::KeyVersion;
 use global_state::Record;
 use host_link::Authority;
@@ -130,7 +130,7 @@ impl Attempt {
         let store = RedbStore::open(&home.metadata_file()).context("create the metadata store")?;
         records::transact(&store, |transaction| {
             admitted.regions.create(&store, transaction)?;
-            add_records(transaction, home, admitted, &choices.host)
+            add_records(transaction, (home, &cluster), admitted, &choices.host)
         })?;
         authority::found(home, &store, self.authority)?;
         let (cluster, ()) = desired::shared::update_in(&store, home, &cluster, |_| Ok(()))?;
@@ -181,6 +181,8 @@ pub(super) fn inherit(layout: &Layout, cluster: &mut Cluster, primary: &PrimaryS
         }
     }
     cluster.scaling.capacity = primary.capacity;
+    cluster.allow = primary.restrictions.allow_list(&layout.network()?.allow);
+    cluster.exposure.is_private = primary.restrictions.is_private;
     super::configure_instances(layout, cluster, |instance| {
         (instance.group_bytes, instance.stripe_bytes, instance.segments) =
             (primary.group_bytes, primary.stripe_bytes, primary.segments);
@@ -190,12 +192,22 @@ pub(super) fn inherit(layout: &Layout, cluster: &mut Cluster, primary: &PrimaryS
         .write(directory)
 }
 
-fn add_records(transaction: &mut Transaction, home: &Layout, admitted: &Admitted, host: &Host) -> Result<()> {
+fn add_records(
+    transaction: &mut Transaction,
+    (home, cluster): (&Layout, &Cluster),
+    admitted: &Admitted,
+    host: &Host,
+) -> Result<()> {
     transaction.put.extend([
         (EPOCH_COUNTER.to_owned(), admitted.last_epoch.to_string()),
         (format!("{MEMBERS}{FIRST_HOST}"), serde_json::to_string(host)?),
         (global::key(home), serde_json::to_string(&admitted.record)?),
     ]);
+    if admitted.settings.restrictions.refuses_tokens {
+        transaction
+            .put
+            .push((iam::record_of(&cluster.identity.id), false.to_string()));
+    }
     Ok(())
 }
 

@@ -39,9 +39,15 @@ pub struct CreateCluster {
     /// The stock PostgreSQL that it copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportSource>,
+    /// The absolute path of a file that stands for that server's `pg_hba.conf`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import_hba: Option<std::path::PathBuf>,
     /// The locale of PostgreSQL's databases, such as `en_US.UTF-8`; by default `C.UTF-8`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locale: Option<String>,
+    /// It does not get the automatic backup.
+    #[serde(default)]
+    pub without_backup: bool,
     /// Whose defaults it has instead of the server's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<Defaults>,
@@ -84,6 +90,9 @@ pub struct RestoreCluster {
     /// It also gets the instances, options, tags and protection that the backup describes.
     #[serde(default)]
     pub with_configuration: bool,
+    /// It does not get the automatic backup.
+    #[serde(default)]
+    pub without_backup: bool,
 }
 
 /// A state of a backup, and how that is reached.

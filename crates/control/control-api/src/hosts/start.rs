@@ -53,10 +53,16 @@ pub struct StartHost {
     /// The stock PostgreSQL that the first cluster copies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub import: Option<ImportSource>,
+    /// The absolute path of a file that stands for that server's `pg_hba.conf`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import_hba: Option<std::path::PathBuf>,
     /// The restored cluster runs its subscriptions, replication and scheduled jobs.
     pub with_jobs: bool,
     /// A directory that was copied while it was running is accepted.
     pub trust_copy: bool,
+    /// The directory's data may be lost, so it may be on a file system in memory. This is stored.
+    #[serde(default)]
+    pub is_temporary: bool,
     /// The call supervises the agent, and returns only after SIGTERM, SIGINT or [`StopHost`](super::StopHost) has stopped everything.
     pub foreground: bool,
 }
@@ -67,6 +73,9 @@ pub struct CreationOptions {
     /// The locale of PostgreSQL's databases, such as `en_US.UTF-8`; by default `C.UTF-8`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub locale: Option<String>,
+    /// It does not get the automatic backup.
+    #[serde(default)]
+    pub without_backup: bool,
     /// Additional arguments for initdb.
     pub initdb_arguments: Vec<String>,
     /// The size of a protection group.

@@ -106,3 +106,12 @@ fn file(layout: &Layout, id: &str, suffix: &str) -> Result<PathBuf> {
     format!("generated:{id}").parse::<MasterKey>()?;
     Ok(layout.home().secret_file(&format!("{PREFIX}{id}{suffix}")))
 }
+
+/// Fails if data under this master key is to be stored outside the directory, and only the directory has the key.
+pub fn require_exported(home: &Layout, master: &MasterKey, location: &object_store::Location) -> Result<()> {
+    let is_unexported = matches!(master, MasterKey::Generated(id) if unexported(home)?.contains(id));
+    control_api::require!(!is_unexported || location.is_inside(home.directory()), InvalidState,
+        "nothing in {location} could be restored after the loss of this host, because only the host has the master key {master}";
+        "run `borealis encryption export-key FILE`, and keep that file on another system");
+    Ok(())
+}

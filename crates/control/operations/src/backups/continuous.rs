@@ -1,7 +1,5 @@
 //! Starts, changes, describes and stops a cluster's continuous backup.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -20,11 +18,11 @@ use daemon_clients::agent_protocol::{self, AgentRequest};
 use daemon_clients::probe;
 use daemon_clients::wait::Wait;
 use jiff::SignedDuration;
-use object_store::Location;
 use serde_json::Value;
 use supervision::Process;
 
 use super::repository::backed_up;
+use super::{automatic, generated_key};
 use crate::context::{Change, Context, Query, block_on};
 use crate::{propagation, stores};
 
@@ -43,10 +41,9 @@ pub(crate) fn describe(layout: &Layout) -> Result<Option<Backup>> {
 }
 
 fn backup(layout: &Layout, settings: &BackupSettings, report: Option<Report>) -> Result<Backup> {
-    let device = |path: &Path| path.metadata().ok().map(|file| file.dev());
     Ok(Backup {
         url: settings.location.to_string(),
-        shares_disk: matches!(&settings.location, Location::Folder(folder) if device(folder) == device(layout.directory())),
+        shares_disk: settings.location.shares_disk_with(layout.directory()),
         keep_seconds: settings.keep_seconds,
         every_seconds: settings.every_seconds,
         backlog_bytes: settings.backlog_bytes,
@@ -96,14 +93,11 @@ impl Change for ConfigureBackup {
 
     fn apply(self, context: &Context<'_>) -> Result<BackupConfigured> {
         let layout = context.layout()?;
-        let (_, settings) = settings(context, &layout, &self)?;
-        let request = AgentRequest::BackupTo {
-            settings: Box::new(settings.clone()),
-        };
-        if let Some(warning) = agent_protocol::ask::<Option<String>>(&layout, request)? {
-            context.warn(warning);
+        let left = automatic::of(&layout)?.map(|before| before.location);
+        let settings = configure(context, &self, false)?;
+        if let Some(left) = left.filter(|left| *left != settings.location) {
+            automatic::note_left_repository(context, &layout, &left);
         }
-        propagation::distribute(context, &layout)?;
         let report = first_report(&layout)?;
         report
             .omitted_files
@@ -114,6 +108,27 @@ impl Change for ConfigureBackup {
             backup: backup(&layout, &settings, Some(report))?,
         })
     }
+}
+
+/// Stores the settings, and has the agent start the backup process with them.
+pub(super) fn configure(
+    context: &Context<'_>,
+    request: &ConfigureBackup,
+    is_automatic: bool,
+) -> Result<BackupSettings> {
+    let layout = context.layout()?;
+    let settings = BackupSettings {
+        is_automatic,
+        ..settings(context, &layout, request)?.1
+    };
+    let request = AgentRequest::BackupTo {
+        settings: Box::new(settings.clone()),
+    };
+    // `doctor` reports that the automatic backup shares the cluster's disk.
+    let warning = agent_protocol::ask::<Option<String>>(&layout, request)?;
+    context.warn_all(Vec::from_iter(warning.filter(|_| !is_automatic)));
+    propagation::distribute(context, &layout)?;
+    Ok(settings)
 }
 
 impl Change for BackUpNow {
@@ -162,11 +177,13 @@ fn settings(
     Cluster::load(layout)?;
     let before = config::load(layout)?.map(|config| config.settings);
     let (location, access) = stores::reach(context, layout, &request.store, Some(&location))?;
+    generated_key::check_repository(layout, &location)?;
     stores::warn_if_expiring(context, &access, "the backup stops");
     if access.encryption.is_none() && before.as_ref().is_some_and(|before| before.access.encryption.is_some()) {
         context.warn("unlike the previous settings, these request no server-side encryption (--sse)");
     }
-    let or_before = |given: Option<u64>, field: fn(&BackupSettings) -> u64| given.or(before.as_ref().map(field));
+    let chosen = before.as_ref().filter(|before| !before.is_automatic);
+    let or_before = |given: Option<u64>, field: fn(&BackupSettings) -> u64| given.or(chosen.map(field));
     let backlog_bytes = or_before(request.backlog_bytes, |before| before.backlog_bytes);
     let settings = BackupSettings {
         location,
@@ -174,6 +191,7 @@ fn settings(
         keep_seconds: or_before(request.keep_seconds, |before| before.keep_seconds).unwrap_or(KEEP_SECONDS_DEFAULT),
         every_seconds: or_before(request.every_seconds, |before| before.every_seconds).unwrap_or(EVERY_SECONDS_DEFAULT),
         backlog_bytes: backlog_bytes.map_or_else(|| default_backlog(layout), Ok)?,
+        is_automatic: false,
     };
     Ok((before, settings))
 }

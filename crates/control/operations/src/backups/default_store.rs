@@ -15,6 +15,7 @@ use daemon_clients::agent_protocol::{AgentRequest, ask};
 use object_store::{Access, Location, Store};
 
 use super::repository::backed_up;
+use super::{automatic, generated_key};
 use crate::context::{Change, Context, Query};
 use crate::propagation;
 use crate::stores::{self, Remembered};
@@ -47,6 +48,8 @@ impl Change for SetDefaultStore {
         remembered.default = Some(location.clone());
         let stores = remembered.save(context.home)?;
         update_backups(context, &location, &access)?;
+        automatic::follow_default_store(context, &location)
+            .context("the default store is set, but an automatic backup has not moved")?;
         Ok(stores)
     }
 }
@@ -98,17 +101,25 @@ impl Change for BackUpToDefaultStore {
 }
 
 fn configuration(context: &Context<'_>, request: &BackUpToDefaultStore) -> Result<ConfigureBackup> {
-    let layout = context.layout()?;
-    let at = |url| ConfigureBackup {
+    match config::load(&context.layout()?)?.filter(|config| !config.is_of_original) {
+        Some(config) => Ok(request_for(config.settings.location.to_string(), request)),
+        None => new_repository(context, request),
+    }
+}
+
+fn request_for(url: String, request: &BackUpToDefaultStore) -> ConfigureBackup {
+    ConfigureBackup {
         url,
         store: StoreOptions::stored(),
         keep_seconds: request.keep_seconds,
         every_seconds: None,
         backlog_bytes: None,
-    };
-    if let Some(config) = config::load(&layout)?.filter(|config| !config.is_of_original) {
-        return Ok(at(config.settings.location.to_string()));
     }
+}
+
+/// The request for the cluster's own repository in the default store.
+pub(super) fn new_repository(context: &Context<'_>, request: &BackUpToDefaultStore) -> Result<ConfigureBackup> {
+    let (layout, at) = (context.layout()?, |url| request_for(url, request));
     let missing =
         error!(InvalidConfiguration, "there is no default backup store"; "`borealis backup store set URL` sets one");
     let store = Remembered::load(context.home)?
@@ -129,6 +140,7 @@ fn inspect(context: &Context<'_>, request: &SetDefaultStore) -> Result<(Location
     let location = stores::location(&request.url)?;
     require!(!location.is_inside(context.home.directory()), InvalidArgument,
         "{location} would be lost together with the clusters"; "name a bucket, or a folder on another disk");
+    generated_key::check_store(context.home, &location)?;
     let access = stores::for_default_store(context, &request.store, &location)?;
     stores::warn_if_expiring(context, &access, "the backups stop");
     let store = location.open(&access).map_err(|error| explain(error.into()))?;

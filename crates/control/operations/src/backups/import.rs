@@ -8,6 +8,7 @@ use cluster_records::engine_name::{EngineFacts, EngineName, Feature};
 use cluster_records::layout::{Cluster, Layout};
 use control_api::backups::{DumpFinding, DumpReport, ImportDump, InspectDump};
 use control_api::{Error, ErrorCode, Plan};
+use daemon_clients::keys::KeyFile;
 use sql_dump::config::STATEMENT_BYTES_MAX;
 use sql_dump::{Action, Dump, DumpError, Problem, Report, Server, Step};
 
@@ -17,12 +18,11 @@ use source::Source;
 
 impl Query for InspectDump {
     fn run(self, context: &Context<'_>) -> Result<DumpReport> {
-        let (_, server) = target(context)?;
+        let (layout, server) = target(context)?;
         let source = Source::open(context, self.0.path.as_deref())?;
-        Ok(read(
-            Dump::new(source.stream("checked")?, server, self.0.database, STATEMENT_BYTES_MAX),
-            |_, _| Ok(()),
-        )?)
+        let dump = Dump::new(source.stream("checked")?, server, self.0.database, STATEMENT_BYTES_MAX);
+        let is_encrypted = KeyFile::record_of(&layout)?.is_some();
+        Ok(read(dump.for_encrypted_cluster(is_encrypted), |_, _| Ok(()))?)
     }
 }
 
@@ -38,10 +38,11 @@ impl Change for ImportDump {
         let (layout, server) = target(context)?;
         let source = Source::open(context, self.path.as_deref())?;
         let (mut loader, bytes_max) = Loader::connect(&layout)?;
+        let is_encrypted = KeyFile::record_of(&layout)?.is_some();
         let dump = |label| {
-            source
-                .stream(label)
-                .map(|stream| Dump::new(stream, server, self.database.clone(), bytes_max))
+            source.stream(label).map(|stream| {
+                Dump::new(stream, server, self.database.clone(), bytes_max).for_encrypted_cluster(is_encrypted)
+            })
         };
         if source.is_repeatable() {
             read(dump("checked")?, |_, _| Ok(())).map_err(|error| loader.with_state(error))?;
@@ -101,7 +102,7 @@ fn read(
 fn refusal(error: &DumpError) -> Error {
     let code = match error.problem {
         Problem::TooLong(_) | Problem::TooComplex => ErrorCode::LimitExceeded,
-        Problem::UniqueExpression(_) | Problem::Literal(_) => ErrorCode::Unsupported,
+        Problem::UniqueExpression(_) | Problem::Literal(_) | Problem::Parser(_) => ErrorCode::Unsupported,
         _ => ErrorCode::InvalidArgument,
     };
     Error::new(code, error.to_string()).with_hint(error.problem.hint())

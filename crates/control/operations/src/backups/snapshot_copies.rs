@@ -4,6 +4,7 @@ use anyhow::Result;
 use archive::{ArchiveError, Catalog, Keys, Lease, PlanWriter};
 use backup_service::live_data::LiveData;
 use backup_service::{envelopes, explain, random};
+use cluster_records::crash_points::has_injected_bug;
 use control_api::backups::{CopySnapshot, SHARE_SECONDS_MAX, ShareSnapshot, SnapshotCopied, SnapshotShared};
 use control_api::time::Time;
 use control_api::{Plan, require};
@@ -46,12 +47,25 @@ impl Source {
     /// It is written with its cluster's active key, also if re-encryption has not reached it yet. A copy keeps its own key.
     fn keys(&self, context: &Context<'_>, given: &GivenKeys) -> Result<Rewriting> {
         let mut needed = self.plan.keys();
-        needed.insert(self.catalog.active_key().filter(|_| !self.catalog.manifest.is_of_copies));
+        needed.insert(
+            self.catalog
+                .active_key()
+                .filter(|_| !self.catalog.manifest.is_of_copies),
+        );
         let wrapped = self.catalog.envelopes_for(needed);
         let readable = given.unwrap(context.home, &wrapped, false)?.keys;
         let written = wrapped.into_iter().next().and_then(|envelope| {
-            let active = readable.iter().find(|key| Some(&key.id()) == envelope.keys.first())?.clone();
-            Some(Keys::new(&KeySet { active, older: Vec::new() }, envelope))
+            let active = readable
+                .iter()
+                .find(|key| Some(&key.id()) == envelope.keys.first())?
+                .clone();
+            Some(Keys::new(
+                &KeySet {
+                    active,
+                    older: Vec::new(),
+                },
+                envelope,
+            ))
         });
         Ok(Rewriting { readable, written })
     }
@@ -63,7 +77,9 @@ impl Source {
             keys: readable,
         };
         let total_bytes = self.snapshot.bytes;
-        data.write(writer, &|done| context.progress("copied", done.min(total_bytes), total_bytes))
+        data.write(writer, &|done| {
+            context.progress("copied", done.min(total_bytes), total_bytes)
+        })
     }
 
     /// Gives an error of a repository its code. An object that is missing may have been replaced by re-encryption.
@@ -77,7 +93,9 @@ impl Source {
 
     fn was_reencrypted(&self) -> bool {
         let (before, catalog) = (&self.snapshot, self.repository.catalog());
-        catalog.is_ok_and(|catalog| (catalog.snapshot(&before.name)).is_ok_and(|now| now.at_us == before.at_us && now.plan != before.plan))
+        catalog.is_ok_and(|catalog| {
+            (catalog.snapshot(&before.name)).is_ok_and(|now| now.at_us == before.at_us && now.plan != before.plan)
+        })
     }
 }
 
@@ -95,6 +113,13 @@ fn prepare_copy(context: &Context<'_>, request: &CopySnapshot) -> Result<(Source
     if let Some(target) = &given.target {
         keys.written = Some(backup_keys::for_copy(context.home, target, &copies, &keys.readable)?);
     }
+    let master = match given.target {
+        Some(target) => Some(target.master),
+        None => envelopes::master_key(&source.catalog, &[keys.written.as_ref().map(Keys::active)].into())?,
+    };
+    master.iter().try_for_each(|master| {
+        daemon_clients::keys::generated::require_exported(context.home, master, &destination.location)
+    })?;
     Ok((source, destination, keys))
 }
 
@@ -110,8 +135,11 @@ impl Change for CopySnapshot {
         loop {
             let (source, destination, keys) = prepare_copy(context, &self)?;
             let target = (&*destination.store, keys.written.as_ref());
-            match archive::copy_snapshot(&source.snapshot, target, |writer| source.write(context, &keys.readable, writer)) {
-                Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Missing(_))) && source.was_reencrypted() => {}
+            match archive::copy_snapshot(&source.snapshot, target, |writer| {
+                source.write(context, &keys.readable, writer)
+            }) {
+                Err(error)
+                    if matches!(error.downcast_ref(), Some(ArchiveError::Missing(_))) && source.was_reencrypted() => {}
                 Err(error) => return Err(source.explain(error)),
                 Ok(copy) => {
                     return Ok(SnapshotCopied {
@@ -150,11 +178,17 @@ impl Change for ShareSnapshot {
         let Some(keys) = keys else {
             return share(source.plan.clone()).map_err(|error| source.explain(error));
         };
-        lease.renew(store, Timestamp::now().as_microsecond().unsigned_abs()).map_err(explain)?;
+        lease
+            .renew(store, Timestamp::now().as_microsecond().unsigned_abs())
+            .map_err(explain)?;
         let writer = PlanWriter::of_share(store, keys.written.as_ref(), lease.0).map_err(Into::into);
-        let shared = writer.and_then(|writer| source.write(context, &keys.readable, writer)).and_then(share);
+        let shared = writer
+            .and_then(|writer| source.write(context, &keys.readable, writer))
+            .and_then(share);
         if let Err(error) = lease.release(store) {
-            context.warn(format!("the repository keeps expired objects until a lease has expired: {error}"));
+            context.warn(format!(
+                "the repository keeps expired objects until a lease has expired: {error}"
+            ));
         }
         shared.map_err(|error| source.explain(error))
     }
@@ -167,7 +201,10 @@ fn prepare_share(context: &Context<'_>, request: &ShareSnapshot) -> Result<(Sour
         InvalidArgument,
         "a link must be valid for 1 to {SHARE_SECONDS_MAX} seconds"
     );
-    let source = Source::open(Repository::open(context, request.url.as_deref(), &request.store)?, &request.name)?;
+    let source = Source::open(
+        Repository::open(context, request.url.as_deref(), &request.store)?,
+        &request.name,
+    )?;
     if matches!(source.repository.location, Location::Folder(_)) {
         return Err(explain(ArchiveError::NoLinks));
     }
@@ -175,7 +212,8 @@ fn prepare_share(context: &Context<'_>, request: &ShareSnapshot) -> Result<(Sour
     if access.has_expiring_key() || access.credential_source.is_some() {
         context.warn("the link stops working earlier if the temporary credentials that signed it expire");
     }
-    let keys = (!source.plan.is_of_copy()).then(|| source.keys(context, &GivenKeys::default()));
+    let is_rewritten = !source.plan.is_of_copy() && !has_injected_bug("shared-history");
+    let keys = is_rewritten.then(|| source.keys(context, &GivenKeys::default()));
     let keys = keys.transpose()?;
     Ok((source, keys))
 }

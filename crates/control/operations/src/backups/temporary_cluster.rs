@@ -2,11 +2,11 @@
 
 use anyhow::{Context as _, Result};
 use backup_service::random;
+use cluster_records::hosts::has_endpoints;
 use control_api::backups::{ExportSnapshot, StoreOptions};
 use control_api::clusters::{ClusterOptions, RemoveCluster, RestoreCluster, RestoreSource, StopCluster};
 use control_api::require;
 
-use crate::clusters::has_endpoints;
 use crate::context::{Change, Context, WithoutSteps};
 
 /// Restores the snapshot, runs `work` in the context of the new cluster, and removes that cluster.
@@ -60,5 +60,6 @@ fn restore(name: &str, request: &ExportSnapshot) -> RestoreCluster {
         },
         with_jobs: false,
         with_configuration: false,
+        without_backup: true,
     }
 }

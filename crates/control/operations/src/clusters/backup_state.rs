@@ -13,6 +13,7 @@ use cluster_records::backup::{self, BackupSource};
 use cluster_records::engine_name::Series;
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::Layout;
+use cluster_records::restrictions::Restrictions;
 use compute::fork::Forking;
 use control_api::clusters::{JobProgress, RestoreSource};
 use control_api::encryption::MasterKeyOptions;
@@ -222,6 +223,12 @@ impl BackupState {
         };
         description.api_records.locate_snapshots(&url, &self.snapshots);
         Ok(description)
+    }
+
+    /// Who could connect to the original. A backup of an earlier release does not say.
+    pub(super) fn restrictions(&self) -> Result<Restrictions> {
+        let description = Description::in_backup(&self.files)?;
+        description.map_or(Ok(Restrictions::default()), |description| description.restrictions())
     }
 
     /// The same for a restore that is to bring back the configuration.

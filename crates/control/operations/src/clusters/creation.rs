@@ -1,28 +1,25 @@
 //! The job that creates a cluster: empty, imported, as a clone, from a backup, or as a secondary of a global database.
 
+mod copies;
 mod fresh;
+
+pub(super) use copies::prepare_clone;
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use cluster_config::description::ApiRecords;
-use cluster_config::installed;
-use cluster_config::setup::additional;
 use cluster_records::engine_name::{EngineFacts, Series};
 use cluster_records::identity::new_id;
-use cluster_records::layout::{Cluster, FIRST_NAME, Layout};
+use cluster_records::layout::{Cluster, Layout};
+use cluster_records::restrictions::Restrictions;
 use compute::fork::Forking;
-use control_api::clusters::{
-    CloneCluster, ClusterOptions, CreatedCluster, Imported, JobKind, JobProgress, JobStep, RestoreCluster,
-};
+use control_api::clusters::{ClusterOptions, CreatedCluster, Imported, JobKind, JobProgress, JobStep};
 use control_api::engine::EngineName;
 use control_api::parameters::Parameters;
-use control_api::regions::AttachCluster;
 use control_api::{Plan, error, require};
 use daemon_clients::agent_protocol::{AgentRequest, NewCluster, Template, ask};
 use daemon_clients::keys::{self, ClusterKeys, KeySource};
 use daemon_clients::probe::caller;
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use units::Epoch;
 
@@ -31,13 +28,12 @@ use super::jobs::{self, OwnedJob, Progress, Task};
 use super::lifecycle::{self, Removal, while_starting};
 use super::reconfiguration::Reconfiguration;
 use super::timelines::{ForkPoint, Timelines};
-use crate::context::{Change, Context, block_on};
+use crate::backups::{automatic, generated_key};
+use crate::context::Context;
 use crate::key_options;
 use crate::propagation;
 use crate::regions::attachment::Attachment;
 use crate::regions::seeding;
-use crate::stores::report_outages;
-use crate::times::shown;
 use crate::transfer::import::Import;
 
 /// How often a restore's progress is written to its job.
@@ -69,6 +65,12 @@ pub(super) struct Creation {
     /// What it takes over from its original once it runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reconfiguration: Option<Reconfiguration>,
+    /// Those of the original of a clone or a restore.
+    #[serde(default)]
+    restrictions: Restrictions,
+    /// It gets the automatic backup.
+    #[serde(default)]
+    has_backup: bool,
 }
 
 /// Where its data comes from.
@@ -106,120 +108,6 @@ pub(super) enum Source {
     Imported(Imported),
 }
 
-impl Change for CloneCluster {
-    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        Ok(block_on(prepare_clone(context, self))?.0.plan())
-    }
-
-    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
-        block_on(async {
-            let (creation, source) = prepare_clone(context, &self).await?;
-            creation.submit(context, Some(source)).await
-        })
-    }
-}
-
-impl Change for RestoreCluster {
-    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        Ok(report_outages(context, || prepare_restore(context, self))?.0.plan())
-    }
-
-    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
-        report_outages(context, || {
-            let (creation, source) = prepare_restore(context, &self)?;
-            block_on(creation.submit(context, Some(source)))
-        })
-    }
-}
-
-impl Change for AttachCluster {
-    fn plan(&self, context: &Context<'_>) -> Result<Plan> {
-        Ok(prepare_secondary(context, self)?.plan())
-    }
-
-    fn apply(self, context: &Context<'_>) -> Result<CreatedCluster> {
-        block_on(prepare_secondary(context, &self)?.submit(context, None))
-    }
-}
-
-fn prepare_secondary(context: &Context<'_>, request: &AttachCluster) -> Result<Creation> {
-    let attachment = Box::new(Attachment::prepare(context, request)?);
-    additional::check(context.home, &request.options.name, request.options.port)?;
-    let engine = attachment.database.engine;
-    let series = installed::series_of_database(&attachment.database)?;
-    let origin = format!("a secondary of the global database {}", attachment.database.name);
-    let readers_count = if request.is_headless {
-        0
-    } else {
-        engine.facts().default_readers_count
-    };
-    let content = Content::Secondary {
-        attachment,
-        readers_count,
-    };
-    Creation::new(context, &request.options, series, true, origin, content)
-}
-
-pub(super) async fn prepare_clone(context: &Context<'_>, request: &CloneCluster) -> Result<(Creation, Source)> {
-    let original = request
-        .from
-        .as_ref()
-        .map_or_else(|| context.layout(), |name| context.named(name))?;
-    propagation::synchronize(&original)?;
-    additional::check(context.home, &request.options.name, request.options.port)?;
-    let (now, timelines) = (Timestamp::now(), Timelines::of(&original).await?);
-    let target = match request.at {
-        Some(target) => timelines.find(context, target).await?,
-        None => timelines.end_of(&timelines.present).await?.at(now),
-    };
-    let origin = format!("{} was at {}", original.name(), shown(target.time));
-    let content = Content::Clone {
-        of: original.name().to_owned(),
-        at: target.fork_point(),
-        is_earlier_state: request.at.is_some(),
-    };
-    // An earlier state may precede an upgrade of the major version.
-    let id = &timelines.containing(&target.fork_point())?.descriptor.engine;
-    let series = Series::of_id(id).context(error!(Unsupported, "this release does not support {id}"))?;
-    if series != Cluster::load(&original)?.series() {
-        installed::require(context.home, series)?;
-    }
-    let records = ApiRecords::of(&original, &Cluster::load(&original)?)?;
-    let creation = Creation {
-        reconfiguration: Some(Reconfiguration::of_master_user(&records)),
-        ..Creation::new(context, &request.options, series, request.with_jobs, origin, content)?
-    };
-    Ok((creation, Source::Timelines(timelines.into())))
-}
-
-fn prepare_restore(context: &Context<'_>, request: &RestoreCluster) -> Result<(Creation, Source)> {
-    let home = context.home;
-    let is_created = home.cluster_file().try_exists().context(home.of_somebody_else())?;
-    require!(is_created, NotFound, "there is no cluster in {}", home.directory().display();
-        "`borealis up --restore URL` creates a directory from a backup; --dir names another one");
-    // The backup of a cluster that was removed can be restored, too.
-    let like = home.named(context.cluster.unwrap_or(FIRST_NAME))?;
-    additional::check(home, &request.options.name, request.options.port)?;
-    let state = BackupState::find(context, &like, &request.source, request.options.encryption.as_ref())?;
-    installed::require(home, state.series)?;
-    if let Some(source) = state.master_key().filter(|_| request.options.encryption.is_none()) {
-        let checked = keys::check(home, source)
-            .context("use the backup's master key for the new cluster (--key chooses another)");
-        context.warn_all(checked?);
-    }
-    let content = Content::Backup {
-        like: like.name().to_owned(),
-        choice: state.choice.clone().into(),
-    };
-    let reconfiguration = Reconfiguration::of_restore(context, request, &state);
-    let (options, origin) = (&request.options, state.origin());
-    let creation = Creation {
-        reconfiguration,
-        ..Creation::new(context, options, state.series, request.with_jobs, origin, content)?
-    };
-    Ok((creation, Source::Backup(state.into())))
-}
-
 impl Creation {
     fn new(
         context: &Context<'_>,
@@ -242,8 +130,18 @@ impl Creation {
             initdb_arguments: Vec::new(),
             settings: Parameters::new(),
             reconfiguration: None,
+            restrictions: Restrictions::default(),
+            has_backup: false,
             key: key_options::verified(context, options.encryption.as_ref())?,
         })
+    }
+
+    /// Refuses a cluster whose automatic backup could not be restored without this host.
+    fn check_backup(&self, context: &Context<'_>, inherited: Option<&KeySource>) -> Result<()> {
+        match self.key.as_ref().or(inherited).filter(|_| self.has_backup) {
+            Some(key) => generated_key::check_default_store(context.home, &key.master),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn kind(&self) -> JobKind {
@@ -304,10 +202,15 @@ impl Creation {
     }
 
     fn register(&self, context: &Context<'_>, source: &mut Option<Source>) -> Result<()> {
+        let mut restrictions = self.restrictions.clone();
         let template = match &self.content {
             Content::Empty { .. } => Template::Empty,
             Content::Import { .. } => Template::Import,
-            Content::Secondary { attachment, .. } => Template::Secondary(attachment.settings(context.home)?.into()),
+            Content::Secondary { attachment, .. } => {
+                let settings = attachment.settings(context.home)?;
+                restrictions.clone_from(&settings.restrictions);
+                Template::Secondary(settings.into())
+            }
             Content::Clone { of, .. } => Template::Cluster(of.clone()),
             Content::Backup { like, choice } => Template::Backup {
                 like: like.clone(),
@@ -331,6 +234,7 @@ impl Creation {
         warnings.into_iter().for_each(|warning| context.warn(warning));
         require!(Cluster::load(&self.layout(context)?)?.major == self.major, Unsupported,
             "the daemons are of a release without {}", Series::new(self.engine, self.major); "`borealis upgrade` replaces them");
+        super::restrictions::inherit(context, &self.layout(context)?, &restrictions)?;
         // From the next step on, another host can complete the job.
         propagation::distribute(context, &self.layout(context)?).map(drop)
     }
@@ -446,6 +350,9 @@ impl Creation {
         }
         if let Some(reconfiguration) = &self.reconfiguration {
             reconfiguration.apply(context, &layout)?;
+        }
+        if self.has_backup {
+            automatic::start(context, &layout)?;
         }
         let mut started = while_starting(context, &layout, lifecycle::wait_for_endpoints)?;
         if matches!(self.kind(), JobKind::Clone | JobKind::Restore) {

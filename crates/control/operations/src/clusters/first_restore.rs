@@ -162,6 +162,7 @@ impl Restoring {
             );
             write_atomically(&home.directory().join(PENDING_FILE), &serde_json::to_vec(&pending)?)?;
         }
+        super::restrictions::inherit(context, home, &self.state.restrictions()?)?;
         let name = FIRST_NAME.to_owned();
         ask::<()>(home, AgentRequest::ClusterStart { name })?;
         let (what, state) = (
@@ -169,9 +170,7 @@ impl Restoring {
             if self.with_jobs { "on" } else { "off" },
         );
         let origin = self.state.origin();
-        context.step(format!(
-            "{FIRST_NAME} is restored as {origin}, with {what} {state}, and has no backup yet"
-        ));
+        context.step(format!("{FIRST_NAME} is restored as {origin}, with {what} {state}"));
         if progress.done_bytes < progress.total_bytes {
             let left = ByteCount(progress.total_bytes - progress.done_bytes);
             context.step(format!(

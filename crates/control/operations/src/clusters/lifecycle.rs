@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use cluster_records::hosts::Hosts;
+use cluster_records::hosts::{Hosts, has_endpoints};
 use cluster_records::layout::{Cluster, Layout, Stage};
 use compute::status::InstanceState;
 use control_api::clusters::{
     ClusterName, ClusterState, DeletionProtection, RemoveCluster, SetDeletionProtection, StartCluster, StartedCluster,
     StopCluster,
 };
-use control_api::membership::HostRole;
 use control_api::{Error, ErrorCode, Plan, error, fail, require};
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 use daemon_clients::probe::instance_status_blocking;
@@ -20,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use supervision::Process;
 
 use super::jobs::{self, Progress, Task};
+use crate::backups::automatic;
 use crate::context::{Change, Context, block_on};
 use crate::global::restrictions::require_dispensable;
 use crate::instances::wait_for_readers;
@@ -98,13 +98,19 @@ impl Change for SetDeletionProtection {
 impl Change for RemoveCluster {
     fn plan(&self, context: &Context<'_>) -> Result<Plan> {
         Removal::of(context, &self.name)?;
-        let consequence = "Its data and its settings are deleted permanently. Its clones and its backups stay.";
+        let consequence = "Its data, its settings and an automatic backup are deleted permanently. \
+            Its clones, its snapshots and a backup that was configured stay.";
         Ok(Plan::new(format!("remove the cluster {}", self.name)).with_consequence(consequence))
     }
 
     fn apply(self, context: &Context<'_>) -> Result<ClusterName> {
         let task = Task::Removal(Removal::of(context, &self.name)?);
+        // Damaged settings of a backup do not keep a cluster from being removed.
+        let automatic = automatic::of(&context.named(&self.name)?).unwrap_or_default();
         let removed = block_on(jobs::submit(context, task, None))?;
+        automatic
+            .iter()
+            .for_each(|settings| automatic::delete_history(context, settings));
         if let Err(error) = cluster_config::metadata_key::wait_for_release(context.home) {
             let why = control_api::Error::from(error).message;
             context.warn(format!(
@@ -209,14 +215,6 @@ pub(super) fn absent_daemons(layout: &Layout, cluster: &Cluster) -> Result<Vec<S
         .filter(is_absent)
         .map(|one| one.name)
         .collect())
-}
-
-/// Whether this host serves the endpoints.
-pub(crate) fn has_endpoints(layout: &Layout) -> Result<bool> {
-    Ok(
-        Hosts::load(layout)?
-            .is_none_or(|hosts| hosts.has_role(HostRole::Endpoint) || hosts.has_role(HostRole::Compute)),
-    )
 }
 
 /// What the writer had to change in order to start.

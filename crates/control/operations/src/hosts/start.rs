@@ -37,6 +37,7 @@ use control_api::hosts::{
 };
 
 use super::{config, network, processes, stop};
+use crate::backups::automatic;
 use crate::clusters::{self, first_restore};
 use crate::context::{Change, Context};
 use crate::regions::seeding;
@@ -144,6 +145,8 @@ impl Change for StartHost {
             return join_start(context, &self, &checked).map(HostStart::Running);
         }
         checks::require_unprivileged()?;
+        io::reserve::adopt(home.directory());
+        isolation::require(home, &self, &checked.network)?;
         let import = first_import::find(context, &self)?;
         if self.join.is_some() || self.region_join.is_some() || home.hosts_file().exists() {
             return start_member(context, &self, checked.network);
@@ -168,6 +171,9 @@ impl Change for StartHost {
             true => directory::create(context, &self, series, &checked.network, unfinished)?,
             false => directory::resume(context, &self, &checked.network)?,
         };
+        if is_new && !self.creation.without_backup {
+            automatic::request(home)?;
+        }
         if let Some(restoring) = &restoring {
             restoring.bring_settings(context)?;
         }
@@ -210,6 +216,7 @@ impl Change for StartHost {
         }
         launch::wait_until_ready(context, || false)?;
         first_restore::complete(context)?;
+        automatic::start_requested(context)?;
         launch::apply_retention(context, retention_seconds(&self))?;
         wait_for_endpoints(context).map(|host| HostStart::Running(RunningHost { import, ..host }))
     }
@@ -279,6 +286,7 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
     launch::retry_failed_writer(home)?;
     launch::wait_until_ready(context, || false)?;
     first_restore::complete(context)?;
+    automatic::start_requested(context)?;
     Ok(RunningHost {
         directory: home.directory().to_owned(),
         cluster_endpoint: Some(home.url(Cluster::load(home)?.port)?),
@@ -290,6 +298,9 @@ fn join_start(context: &Context<'_>, request: &StartHost, checked: &Checked) -> 
 fn configure(context: &Context<'_>, request: &StartHost, cluster: &Cluster, network: &Network) -> Result<()> {
     let home = context.home;
     Installed::for_start(home, context.libraries)?.remember(home)?;
+    if request.is_temporary {
+        cluster_config::temporary::declare(home)?;
+    }
     let clusters = home.clusters()?;
     let existing = clusters.iter().filter(|(_, cluster)| cluster.exists());
     for series in BTreeSet::from_iter(existing.map(|(_, cluster)| cluster.series())) {

@@ -50,7 +50,7 @@ impl Change for Upgrade {
         let lines = Vec::from_iter(steps.iter().map(Step::to_string)).join("\n  ");
         let plan = Plan::new(format!("upgrade in this order:\n  {lines}"));
         Ok(match steps.iter().any(|step| matches!(step, Step::HandOver(_))) {
-            true => plan.with_consequence("A failover rolls back long transactions and empties unlogged tables."),
+            true => plan.with_consequence("A failover rolls back long transactions."),
             false => plan,
         })
     }

@@ -19,6 +19,7 @@ use metadata_store::{Store, Transaction};
 
 use super::record;
 use super::token::{self, RegionGrant, Token, TokenRecord};
+use crate::backups::automatic;
 use crate::context::{Change, Context};
 
 /// The tokens that the store keeps. Used and expired ones stay, so that a refusal can name its reason.
@@ -43,7 +44,11 @@ impl Change for InviteHost {
         if Hosts::load(context.home)?.is_some() {
             return Ok(Plan::new("create a join token"));
         }
-        if context.home.backups_folder().exists() {
+        let backups = backup_service::config::all(context.home)?;
+        if backups
+            .iter()
+            .any(|(_, backup)| !backup.is_automatic && backup.location.is_inside(context.home.directory()))
+        {
             context.warn(
                 "other hosts cannot continue or read the backups in this directory; \
                 `borealis backup store set URL`, then `backup off` and `backup on` for each cluster, start shared ones",
@@ -90,7 +95,8 @@ pub(crate) fn issue(context: &Context<'_>, request: &InviteHost, grant: Option<R
         fingerprint: authority::ensure(home, &store)?,
         secret: random_hex(token::SECRET_BYTES)?,
     };
-    let hosts = Hosts::load(home)?.map_or_else(|| become_first_host(home, &store), Ok)?;
+    let become_first = || automatic::stop_local(context).and_then(|()| become_first_host(home, &store));
+    let hosts = Hosts::load(home)?.map_or_else(become_first, Ok)?;
     let own = hosts
         .members
         .get(&hosts.own)

@@ -5,6 +5,7 @@ use cluster_config::setup::configuration;
 use cluster_config::{engines, passwords, shared_files};
 use cluster_records::layout::{Cluster, FORMAT_VERSION, Layout};
 use cluster_records::primary_settings::PrimarySettings;
+use cluster_records::restrictions::Restrictions;
 use cluster_records::{global, hosts, records, validation};
 use compute_postgresql::config::InstanceConfig;
 use control_api::regions::ListedDatabase;
@@ -98,6 +99,7 @@ impl Database {
             major: cluster.major,
             files: cluster_config::parameters::portable_settings(layout, engines::of(cluster.engine))?.into_backup(),
             credentials: passwords::export(layout)?,
+            restrictions: Restrictions::of(layout, cluster)?,
             capacity: cluster.scaling.capacity,
             group_bytes: writer.group_bytes,
             stripe_bytes: writer.stripe_bytes,

@@ -30,7 +30,7 @@ const SYNC_US_MAX: u64 = 100_000;
 
 type Check = fn(&Facts<'_>, &mut Problems) -> Result<()>;
 
-const CHECKS: [(&str, Check); 11] = [
+const CHECKS: [(&str, Check); 12] = [
     ("health", health),
     ("redundancy", redundancy),
     ("links", links),
@@ -41,6 +41,7 @@ const CHECKS: [(&str, Check); 11] = [
     ("backup", backup),
     ("keys", keys),
     ("access", access),
+    ("isolation", isolation),
     ("alarms", alarms),
 ];
 
@@ -369,6 +370,22 @@ fn access(facts: &Facts<'_>, problems: &mut Problems) -> Result<()> {
             "clients may log in from any address",
             "Restart with `borealis up --allow NETWORK`.",
         );
+    }
+    Ok(())
+}
+
+fn isolation(facts: &Facts<'_>, problems: &mut Problems) -> Result<()> {
+    for instance in &facts.status.instances {
+        if let Some(reason) = instance
+            .isolation
+            .as_ref()
+            .and_then(|isolation| isolation.reason.as_ref())
+        {
+            problems.warn(
+                format!("the database server of {} is not isolated: {reason}", instance.name),
+                "Remove that cause, and restart its host as root with `borealis down` and `borealis up --isolation on`.",
+            );
+        }
     }
     Ok(())
 }

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use cluster_config::parameters;
+use cluster_config::setup::configuration;
 use cluster_config::{installed, isolation};
 use cluster_records::layout::{Cluster, Layout};
 use compute::volume_reader::VolumeReader;
 use compute_postgresql::data_files::{listing, read_control};
-use cluster_config::setup::configuration;
 use compute_postgresql::export::add_unlogged;
 use compute_postgresql::settings_files::{
     AUTHENTICATION, AUTO_SETTINGS, ENVIRONMENT_SETTINGS, SETTINGS, SettingsFiles,
@@ -151,7 +151,8 @@ pub(crate) fn convert(
     // The servers' user cannot pass through the destination.
     let reachable = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     let instances = (&*layout.instances_folder(), &configuration::local_encryption(layout)?);
-    let has_unlogged_rows = add_unlogged((reader, volume), instances, &reachable).context("copy the unlogged tables")?;
+    let has_unlogged_rows =
+        add_unlogged((reader, volume), instances, &reachable).context("copy the unlogged tables")?;
     let server = Standalone {
         bin: &bin,
         data: &reachable,

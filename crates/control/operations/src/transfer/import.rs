@@ -20,7 +20,7 @@ use cluster_records::validation;
 use compute::Ended;
 use compute_postgresql::data_files::{DataFiles, PagedFile, listing, read_control};
 use compute_postgresql::settings_check::{self, Depth};
-use compute_postgresql::settings_files::{SETTINGS, SettingsFiles};
+use compute_postgresql::settings_files::{AUTHENTICATION, SETTINGS, SettingsFiles};
 use compute_postgresql::standalone::Standalone;
 use control_api::clusters::{ImportSource, Imported};
 use control_api::engine::{EngineName, EngineVersion};
@@ -32,6 +32,7 @@ use volume::VolumeDescriptor;
 
 use super::findings::listed;
 use super::inspection::Inspection;
+use super::login_rules::{self, LoginRules};
 use super::server::{Server, ServerFacts};
 use super::settings::{self, Settings};
 use super::source::{self, damaged, explain};
@@ -48,6 +49,8 @@ pub(crate) struct Import {
     /// The source as users see it.
     name: String,
     major: Major,
+    /// `None` if only the base backup can tell.
+    rules: Option<LoginRules>,
 }
 
 enum Source {
@@ -60,6 +63,7 @@ struct Staged {
     /// The source's files, if the copy has only the catalogs.
     original: Option<DataFiles>,
     settings: Settings,
+    rules: LoginRules,
     locations: Vec<(u32, Vec<u8>)>,
 }
 
@@ -85,7 +89,7 @@ impl Import {
     /// Checks what is known without a copy, and that the source has the engine and the version that the request names.
     pub(crate) fn find(
         context: &Context<'_>,
-        source: &ImportSource,
+        (source, hba_file): (&ImportSource, Option<&Path>),
         engine: EngineName,
         version: Option<EngineVersion>,
     ) -> Result<Import> {
@@ -128,7 +132,17 @@ impl Import {
         };
         require!(version.is_none_or(|version| version.major == major.number()), InvalidArgument,
             "the source has PostgreSQL {major}, which an import keeps"; "leave out --engine-version, and run `borealis upgrade --engine-version` afterwards");
-        Ok(Import { source, name, major })
+        let rules = match (hba_file, &source) {
+            (Some(file), _) => Some(LoginRules::read(file)?),
+            (None, Source::Directory(data, _)) => Some(LoginRules::read(&Settings::of_directory(data).hba_file(data))?),
+            (None, Source::Server(_, facts)) => facts.login_rules.as_deref().map(LoginRules::parse).transpose()?,
+        };
+        Ok(Import {
+            source,
+            name,
+            major,
+            rules,
+        })
     }
 
     pub(crate) fn series(&self) -> Series {
@@ -241,6 +255,7 @@ impl Import {
                 let staged = Staged {
                     original,
                     settings: Settings::of_directory(data),
+                    rules: self.rules.clone().expect("the rules of a directory are read at once"),
                     locations: listing::tablespaces(data)?,
                 };
                 (
@@ -253,11 +268,18 @@ impl Import {
                 context.step(format!("taking a base backup of {}", self.name));
                 server.back_up(context, facts, bin, copy)?;
                 let mut settings = Settings::of_directory(copy);
+                let is_hba_elsewhere = settings.values.contains_key("hba_file");
                 settings.values.extend(facts.settings.clone());
                 if !std::mem::take(&mut settings.unread).is_empty() && !facts.has_file_settings {
                     warnings.extend(listed("the server's own values of these settings are unknown, because the role or its database overrides them", &facts.overridden));
                     warnings.push("the backup lacks some settings files, and only what the role sees in pg_settings replaces them".to_owned());
                 }
+                // The backup has the file only if it is in the data directory.
+                let rules = match &self.rules {
+                    Some(rules) => rules.clone(),
+                    None if is_hba_elsewhere => return Err(login_rules::unavailable().into()),
+                    None => LoginRules::read(&copy.join(AUTHENTICATION[0]))?,
+                };
                 let locations = facts
                     .tablespaces
                     .iter()
@@ -269,6 +291,7 @@ impl Import {
                     Staged {
                         original: None,
                         settings,
+                        rules,
                         locations,
                     },
                 )
@@ -297,11 +320,9 @@ fn prepare(
         staged.original.is_none(),
     );
     let control = read_control(&copy).map_err(explain)?;
+    bring_rules(layout, &staged.rules)?;
+    warnings.extend(staged.rules.warnings());
     let preloaded = bring_settings(context, layout, config, &staged.settings.for_import(&control, warnings))?;
-    warnings.push(
-        "pg_hba.conf and pg_ident.conf are left out; the cluster's own rules admit every role with its password"
-            .to_owned(),
-    );
     if is_recovered {
         context.step("replaying the source's WAL");
         staging::prepare_recovery(&copy, &control, bin)?;
@@ -344,6 +365,16 @@ fn prepare(
     }
     files.begin_new_log();
     Ok(files)
+}
+
+/// Writes the cluster's `pg_hba.conf`. Only the first cluster's allowed networks were named together with the import.
+fn bring_rules(layout: &Layout, rules: &LoginRules) -> Result<()> {
+    let network = layout.network()?;
+    let file = rules.file(network.is_remote() && !layout.is_home());
+    write_atomically(&layout.directory().join(AUTHENTICATION[0]), file.as_bytes())?;
+    engines::of(EngineName::Postgresql)
+        .prepare_remote_access(layout, &network)
+        .map(drop)
 }
 
 /// Writes the cluster's `postgresql.conf`, and returns the libraries that it preloads.

@@ -28,6 +28,8 @@ const FACTS: &str = "SELECT FROM pg_catalog.pg_settings WHERE CASE WHEN name OPE
     SELECT json_build_object(
     'is_in_recovery', pg_is_in_recovery(),
     'has_file_settings', has_table_privilege('pg_file_settings', 'SELECT') AND has_function_privilege('pg_show_all_file_settings()', 'EXECUTE'),
+    'may_read_files', has_function_privilege('pg_read_file(text)', 'EXECUTE') AND pg_has_role('pg_read_server_files', 'USAGE')
+        AND pg_has_role('pg_read_all_settings', 'USAGE'),
     'overridden', ARRAY(SELECT name FROM settings WHERE source IN ('global', 'database', 'user', 'database user')),
     'major', (current_setting('server_version_num')::int / 10000)::text,
     'slots', ARRAY(SELECT slot_name FROM pg_replication_slots),
@@ -38,6 +40,7 @@ const FACTS: &str = "SELECT FROM pg_catalog.pg_settings WHERE CASE WHEN name OPE
 /// These include the values that the session overrides, and those of libraries that it has not loaded. The last of a name counts.
 const FILE_SETTINGS: &str = "SET search_path = pg_catalog;
     SELECT coalesce(json_object_agg(lower(name), setting ORDER BY seqno), '{}') FROM pg_file_settings WHERE error IS NULL";
+const LOGIN_RULES: &str = "SET search_path = pg_catalog; SELECT to_json(pg_read_file(current_setting('hba_file')))";
 /// Runs its arguments, and kills its process group at SIGTERM. The WAL receiver of `pg_basebackup` would outlive its parent, and keep
 /// a replication slot on the source.
 const SUPERVISOR: &str = r#"trap 'kill -s KILL 0' TERM; "$@" & wait $!"#;
@@ -59,6 +62,10 @@ pub(super) struct ServerFacts {
     pub(super) is_in_recovery: bool,
     /// Whether the role may read all settings files.
     pub(super) has_file_settings: bool,
+    may_read_files: bool,
+    /// The text of `pg_hba.conf`, if the role may read it.
+    #[serde(skip)]
+    pub(super) login_rules: Option<String>,
     /// The settings that the role or its database overrides.
     pub(super) overridden: Vec<String>,
     /// Those that the role may read.
@@ -76,6 +83,10 @@ impl Server {
             let effective = std::mem::replace(&mut facts.settings, self.query(&bin, FILE_SETTINGS)?);
             facts.settings.extend(effective);
         }
+        facts.login_rules = facts
+            .may_read_files
+            .then(|| self.query(&bin, LOGIN_RULES))
+            .transpose()?;
         Ok(facts)
     }
 

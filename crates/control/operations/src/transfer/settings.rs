@@ -58,6 +58,8 @@ const SMALL_WAL_FILE_BYTES: u64 = 32 << 20;
 /// The effective settings of a server.
 #[derive(Default)]
 pub(super) struct Settings {
+    /// The folder of the settings files, if the server was started with another one than its data directory.
+    pub(super) folder: Option<PathBuf>,
     pub(super) values: BTreeMap<String, String>,
     /// The files that could not be read.
     pub(super) unread: Vec<String>,
@@ -69,10 +71,8 @@ impl Settings {
         // A base backup has no such file.
         let options = command_line(&std::fs::read_to_string(data.join("postmaster.opts")).unwrap_or_default());
         let own = data.join(SETTINGS);
-        let beside = options
-            .get("-D")
-            .filter(|_| !own.exists())
-            .map(|folder| Path::new(folder).join(SETTINGS));
+        let folder = options.get("-D").filter(|_| !own.exists()).map(PathBuf::from);
+        let beside = folder.as_ref().map(|folder| folder.join(SETTINGS));
         let main = options.get("config_file").map(PathBuf::from).or(beside).unwrap_or(own);
         let mut settings = Settings::of_files(SettingsFiles::read_files([main.clone(), data.join(AUTO_SETTINGS)]));
         settings
@@ -81,7 +81,14 @@ impl Settings {
         settings
             .values
             .extend(options.into_iter().filter(|(name, _)| name != "-D"));
+        settings.folder = folder;
         settings
+    }
+
+    /// Where the server of this data directory has its login rules.
+    pub(super) fn hba_file(&self, data: &Path) -> PathBuf {
+        let usual = || self.folder.as_deref().unwrap_or(data).join("pg_hba.conf");
+        self.values.get("hba_file").map_or_else(usual, |named| data.join(named))
     }
 
     pub(super) fn of_files(files: SettingsFiles) -> Settings {

@@ -58,8 +58,14 @@ impl<'a> KeyMerge<'a> {
             let count_while = |holds: &dyn Fn(Key) -> bool| {
                 (run.blocks).partition_point(|block| Key::decode(block.first_key.clone()).is_ok_and(holds))
             };
-            let start = keys.0.as_ref().map_or(0, |low| count_while(&|key| key < *low).saturating_sub(1));
-            let end = keys.1.as_ref().map_or(run.blocks.len(), |high| count_while(&|key| key <= *high));
+            let start = keys
+                .0
+                .as_ref()
+                .map_or(0, |low| count_while(&|key| key < *low).saturating_sub(1));
+            let end = keys
+                .1
+                .as_ref()
+                .map_or(run.blocks.len(), |high| count_while(&|key| key <= *high));
             if start < end && keys.0 <= Some(Key::decode(run.last_key.clone())?) {
                 heads.push(Reverse((first_key(start)?, index)));
             }
@@ -134,6 +140,9 @@ impl<'a> KeyMerge<'a> {
             };
             cursor.entries = entries(unpack(&packed).map_err(ReadError::Malformed)?);
         }
-        Ok(cursor.next.take().map_or_else(|| cursor.entries.next(), |next| Ok(Some(next)))?)
+        Ok(cursor
+            .next
+            .take()
+            .map_or_else(|| cursor.entries.next(), |next| Ok(Some(next)))?)
     }
 }

@@ -78,7 +78,10 @@ impl<'a> LiveGroup<'a> {
                 }
                 Key::Flushes(_) => flushes = versions.pop().map(|last| (key, last)),
                 Key::Unreadable => {
-                    let (end, what) = (versions[0].position.lsn, "the storage nodes could not read it".to_owned());
+                    let (end, what) = (
+                        versions[0].position.lsn,
+                        "the storage nodes could not read it".to_owned(),
+                    );
                     return Err(EngineError::Malformed { end, what }.into());
                 }
                 Key::Records(_) | Key::Page(_) => {}
@@ -98,7 +101,13 @@ impl<'a> LiveGroup<'a> {
     /// The named values of the catalog.
     pub fn values(&self) -> impl Iterator<Item = (&str, &Bytes)> {
         self.others.iter().filter_map(|other| match other {
-            (Key::Catalog(CatalogKey::Blob(name)), Version { value: Value::Entry(Some(value)), .. }) => Some((name.as_str(), value)),
+            (
+                Key::Catalog(CatalogKey::Blob(name)),
+                Version {
+                    value: Value::Entry(Some(value)),
+                    ..
+                },
+            ) => Some((name.as_str(), value)),
             _ => None,
         })
     }
@@ -130,8 +139,17 @@ impl<'a> LiveGroup<'a> {
         let Some(position) = versions.last().map(|last| last.position) else {
             return Ok(None);
         };
-        let (chain, mut image) = (&versions[versions.iter().rposition(Version::is_base).unwrap_or(0)..], Vec::new());
-        materialise((self.cut.engine, self.cut.engine.id().page_bytes()), key, None, chain, &mut image)?;
+        let (chain, mut image) = (
+            &versions[versions.iter().rposition(Version::is_base).unwrap_or(0)..],
+            Vec::new(),
+        );
+        materialise(
+            (self.cut.engine, self.cut.engine.id().page_bytes()),
+            key,
+            None,
+            chain,
+            &mut image,
+        )?;
         Ok(Some(LivePage { key, image, position }))
     }
 }
@@ -152,9 +170,11 @@ impl LivePass {
 
     /// Adds what a group has besides its pages, except for the values with the `omitted` names, and returns the remaining parts.
     pub fn finish_with(mut self, group: &LiveGroup<'_>, omitted: &[&str]) -> Vec<(VersionCursor, Versions)> {
-        let is_omitted = |key: &Key| matches!(key, Key::Catalog(CatalogKey::Blob(name)) if omitted.contains(&name.as_str()));
+        let is_omitted =
+            |key: &Key| matches!(key, Key::Catalog(CatalogKey::Blob(name)) if omitted.contains(&name.as_str()));
         let others = group.others.iter().filter(|(key, _)| !is_omitted(key));
-        let mut parts = Vec::from_iter(others.filter_map(|(key, version)| self.push_version(key.clone(), version.clone())));
+        let mut parts =
+            Vec::from_iter(others.filter_map(|(key, version)| self.push_version(key.clone(), version.clone())));
         parts.extend(self.finish());
         parts
     }
@@ -179,7 +199,9 @@ impl LivePass {
     fn close(&mut self, next: Option<VersionCursor>) -> (VersionCursor, Versions) {
         let (plain, mut content) = (Cipher::default(), Vec::new());
         let mut run = RunWriter::new(&plain, &mut content);
-        self.versions.drain(..).for_each(|(key, version)| run.push(&key, &version));
+        self.versions
+            .drain(..)
+            .for_each(|(key, version)| run.push(&key, &version));
         self.bytes = 0;
         let from = std::mem::replace(&mut self.from, next.clone().unwrap_or_default());
         let versions = Versions {

@@ -81,6 +81,9 @@ pub struct HostArguments {
     /// Start a copy of a running cluster whose files are known to be consistent.
     #[arg(long)]
     trust_copy: bool,
+    /// Accept a directory in memory (tmpfs), whose data a restart of the machine deletes.
+    #[arg(long)]
+    temporary: bool,
     /// Stay in the foreground; SIGTERM or Ctrl-C stops everything.
     #[arg(long)]
     foreground: bool,
@@ -128,6 +131,9 @@ struct CreationArguments {
     /// The locale of PostgreSQL's databases, such as en_US.UTF-8 [default: C.UTF-8]
     #[arg(long, value_name = "LOCALE")]
     locale: Option<String>,
+    /// Do not start the automatic backup, which keeps one day in the default store.
+    #[arg(long)]
+    no_backup: bool,
     /// An additional argument for initdb. The option may be repeated.
     #[arg(long, value_name = "ARGUMENT", allow_hyphen_values = true)]
     initdb_arg: Vec<String>,
@@ -174,6 +180,7 @@ impl HostArguments {
             gateway_port: network.gateway_port,
             endpoint_name: network.endpoint_name,
             trust_copy: self.trust_copy,
+            is_temporary: self.temporary,
             foreground: self.foreground,
             ..StartHost::default()
         }
@@ -185,10 +192,12 @@ impl UpArguments {
         let creation = self.creation;
         Ok(StartHost {
             import: creation.import.source()?,
+            import_hba: creation.import.hba_file()?,
             engine: creation.engine,
             engine_version: creation.engine_version,
             creation: CreationOptions {
                 locale: creation.locale,
+                without_backup: creation.no_backup,
                 initdb_arguments: creation.initdb_arg,
                 group_bytes: creation.group_size,
                 stripe_bytes: creation.stripe_size,

@@ -10,8 +10,6 @@ use compute_innodb::options::{InstanceSettings, InstanceSource};
 use compute_postgresql::config::{CERTIFICATE_FILE, CERTIFICATE_KEY_FILE, CERTIFICATES_FOLDER, InstanceConfig};
 use compute_postgresql::managed_settings::lines;
 
-use crate::shared_files;
-
 /// `server` is what only one of them has.
 pub(in crate::engines) fn config<S>(cluster: &Cluster, config: InstanceConfig, server: S) -> Config<S> {
     let certificates = config.directory.join(CERTIFICATES_FOLDER);
@@ -32,14 +30,8 @@ pub(in crate::engines) fn config<S>(cluster: &Cluster, config: InstanceConfig, s
             events::record_in_background(layout, "rows-differed", message);
         }
     };
-    let layout = cluster.layout.clone();
-    let create_secret = move |name: &str, content: &[u8]| {
-        let layout = layout.as_ref().ok_or(std::io::ErrorKind::NotFound)?;
-        let created = shared_files::update_secret(layout, name, |present| Ok(Some(present.unwrap_or(content).to_vec())));
-        created.map_err(std::io::Error::other)
-    };
     Config {
-        create_secret: Arc::new(create_secret),
+        secrets: config.secrets.clone(),
         report_difference: Arc::new(report_difference),
         server,
         autoscales: Arc::new(autoscales),

@@ -42,7 +42,14 @@ fn prepare(context: &Context<'_>, request: &CreateCluster) -> Result<(Creation, 
     );
     require!(request.import.is_none() || (request.locale.is_none() && request.defaults.is_none()), InvalidArgument,
         "an import keeps the locale and the settings of its source"; "leave out --locale");
-    let find = |source| Import::find(context, source, engine, request.engine_version);
+    let find = |source| {
+        Import::find(
+            context,
+            (source, request.import_hba.as_deref()),
+            engine,
+            request.engine_version,
+        )
+    };
     let import = request.import.as_ref().map(find).transpose()?;
     let version = request
         .engine_version
@@ -56,10 +63,12 @@ fn prepare(context: &Context<'_>, request: &CreateCluster) -> Result<(Creation, 
     writers::check_count(engine, writers_count.unwrap_or(1), request.readers_count)?;
     let creation = Creation {
         writers_count,
+        has_backup: !request.without_backup,
         initdb_arguments: first_settings::initdb_arguments(engine, request.locale.as_deref(), request.defaults)?,
         settings: first_settings::settings(engine, request.defaults),
         ..Creation::new(context, options, series, true, origin, content)?
     };
+    creation.check_backup(context, None)?;
     Ok((creation, import.map(|import| Source::Import(import.into()))))
 }
 

@@ -1,12 +1,13 @@
 //! What a start checks before it changes anything.
 
 use std::io::ErrorKind;
+use std::path::PathBuf;
 
 use anyhow::Result;
 use cluster_config::agent_settings::AgentConfig;
-use cluster_config::engines;
 use cluster_config::installed::{self, Installed};
 use cluster_config::setup::region;
+use cluster_config::{engines, temporary};
 use cluster_records::engine_name::{Dialect, EngineFacts, EngineName, Feature, Series};
 use cluster_records::hosts::Hosts;
 use cluster_records::layout::{Cluster, Layout};
@@ -90,6 +91,12 @@ pub(super) fn run(request: &StartHost, context: &Context<'_>) -> Result<Checked>
     telemetry::check_environment()
         .map_err(|invalid| error!(InvalidArgument, "{invalid}"; "correct or unset the variable"))?;
     installation::require_executable_mount(home, context.libraries)?;
+    if !request.is_temporary {
+        let disks = request.join.iter().flat_map(|join| &join.disks).map(PathBuf::as_path);
+        disks
+            .chain([home.directory()])
+            .try_for_each(|folder| temporary::check(home, folder))?;
+    }
     Ok(Checked {
         series,
         network,

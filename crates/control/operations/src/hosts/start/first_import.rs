@@ -13,6 +13,7 @@ use control_api::require;
 use daemon_clients::agent_protocol::{AgentRequest, ask};
 
 use super::{checks, launch};
+use crate::backups::automatic;
 use crate::context::{Context, block_on};
 use crate::hosts::stop;
 use crate::transfer::import::{self, Import};
@@ -30,7 +31,7 @@ pub(super) fn find(context: &Context<'_>, request: &StartHost) -> Result<Option<
     );
     let import = Import::find(
         context,
-        source,
+        (source, request.import_hba.as_deref()),
         request.engine.unwrap_or_default(),
         request.engine_version,
     )?;
@@ -81,6 +82,7 @@ fn discard(home: &Layout) -> Result<()> {
         "import into another directory");
     import::remove_scratch(home)?;
     setup::abandon(home)?;
+    remove_file(&home.directory().join(automatic::PENDING_FILE))?;
     engines::own_files(EngineName::Postgresql).try_for_each(|name| remove_file(&home.directory().join(name)))?;
     ["instances", "storage"]
         .iter()

@@ -71,17 +71,10 @@ pub(super) fn run(context: &Context<'_>, retention_seconds: Option<u64>) -> Resu
 fn announce(context: &Context<'_>, retention_seconds: Option<u64>) -> Result<()> {
     let (home, cluster) = (context.home, Cluster::load(context.home)?);
     crate::clusters::first_restore::complete(context)?;
+    crate::backups::automatic::start_requested(context)?;
     launch::apply_retention(context, retention_seconds)?;
     if cluster.exists() {
-        let url = match systemd::is_output_journaled() {
-            // Users other than the owner may read the journal.
-            true => format!(
-                "{} (`borealis sql` knows the password)",
-                home.url_with(None, cluster.port)?
-            ),
-            false => home.url(cluster.port)?,
-        };
-        context.step(format!("cluster endpoint: {url}"));
+        context.step(format!("cluster endpoint: {}", home.url(cluster.port)?));
     }
     systemd::notify_ready(context);
     Ok(())

@@ -1,4 +1,4 @@
-//! Root's part of isolating the database servers: it creates the user namespace that the agent enters.
+//! A start's part of isolating the database servers. Root creates the user namespace that the agent enters.
 
 use std::os::fd::IntoRawFd;
 use std::os::unix::process::CommandExt;
@@ -8,6 +8,9 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use cluster_config::isolation::{self, NAMESPACE_VARIABLE, OBSTACLE_VARIABLE};
 use cluster_records::layout::Layout;
+use cluster_records::network::Network;
+use control_api::fail;
+use control_api::hosts::{Setting, StartHost};
 use rustix::io::{FdFlags, fcntl_setfd};
 use server_user::{GROUP_ID, ServerUser, acl, namespace};
 
@@ -23,6 +26,21 @@ pub(super) fn prepare(home: &Layout, user: u32, group: u32) -> Result<(String, S
         Ok(path) => (NAMESPACE_VARIABLE.to_owned(), path),
         Err(obstacle) => (OBSTACLE_VARIABLE.to_owned(), format!("{obstacle:#}")),
     })
+}
+
+/// Refuses to start without isolation where the operator relies on it: if it was in effect, or if root creates a host for remote clients.
+pub(super) fn require(home: &Layout, request: &StartHost, network: &Network) -> Result<()> {
+    let is_turned_off = |setting: &Setting| matches!(setting, Setting::Isolation(false));
+    let obstacle = match home.cluster_file().exists() {
+        _ if request.settings.iter().any(is_turned_off) => None,
+        true => isolation::obstacle_to_continuing(home)?,
+        false => std::env::var(OBSTACLE_VARIABLE).ok().filter(|_| network.is_remote()),
+    };
+    if let Some(obstacle) = obstacle {
+        fail!(InvalidState, "the database servers would not be isolated: {obstacle}";
+            "remove that cause and run the command as root, or add `--isolation off`");
+    }
+    Ok(())
 }
 
 fn create_namespace(directory: &Path, user: u32, group: u32) -> Result<String> {

@@ -1,13 +1,10 @@
 //! A cluster in the foreground, as a service of systemd: with `Type=notify`, `systemctl start` returns when a query is answered
-//! (sd_notify(3)), and what is printed is kept in the journal.
+//! (sd_notify(3)).
 
 use std::ffi::OsStr;
-use std::fs::File;
-use std::io::{Result, stdout};
-use std::os::fd::AsFd;
+use std::io::Result;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
@@ -15,19 +12,6 @@ use crate::context::Context;
 
 /// Names systemd's socket, in the environment. Nobody below this process is to inherit it: PostgreSQL would speak there, too.
 pub(super) const SOCKET: &str = "NOTIFY_SOCKET";
-
-/// Names the journal's end of standard output or standard error, in the environment, as device and inode.
-const JOURNAL: &str = "JOURNAL_STREAM";
-
-/// Whether standard output goes to the journal.
-pub(super) fn is_output_journaled() -> bool {
-    let Some(journal) = std::env::var_os(JOURNAL) else {
-        return false;
-    };
-    let output = stdout().as_fd().try_clone_to_owned().map(File::from);
-    let facts = output.and_then(|output| output.metadata());
-    facts.is_ok_and(|facts| journal == *format!("{}:{}", facts.dev(), facts.ino()))
-}
 
 /// Reports that the cluster answers, if systemd started this process.
 pub(super) fn notify_ready(context: &Context<'_>) {

@@ -145,6 +145,8 @@ fn inspect(home: &Layout, is_staged: bool) -> Result<Inventory> {
                 role,
                 is_outdated: test_program(listed.pid, |path| Ok(is_staged || !programs.is_installed(path)?))?,
                 is_engine_outdated: test_program(server, is_replaced)?,
+                has_unlogged_rows: role == Role::Writer
+                    && cluster_config::engines::has_unlogged_rows(&layout, &listed.name),
                 condition,
                 id: DaemonId {
                     host: host.name.clone(),
