@@ -18,12 +18,16 @@ impl Cluster {
         Ok((path.clone(), format!("file:{}", path.display())))
     }
 
-    /// Backs `main` up to a folder beside the directory.
+    /// Backs `main` up to a folder beside the directory, and prunes its automatic backup.
     pub fn back_up_beside(&self) -> Result<()> {
         let folder = self.directory().with_file_name(BACKUP_FOLDER);
         std::fs::create_dir(&folder)?;
         std::fs::set_permissions(&folder, std::fs::Permissions::from_mode(0o777))?;
+        let automatic: Value = serde_json::from_str(&self.borealis(&["backup", "--json"])?)?;
         self.borealis(&["backup", "to", &format!("file://{}", folder.display())])?;
+        if let Some(url) = automatic["url"].as_str() {
+            self.borealis(&["backup", "prune", url, "--history", "--yes"])?;
+        }
         self.wait_for("a snapshot", SOON, |_| {
             self.borealis(&["snapshot", "create", "first"]).map(|_| true)
         })

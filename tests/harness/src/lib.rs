@@ -50,7 +50,7 @@ pub use load::Load;
 pub use model_server::{ModelFault, ModelRequest, ModelServer};
 pub use ports::Ports;
 pub use processes::kill_everything;
-pub use programs::{Lines, end_of, endpoint, expect_end_of, run_tool, run_tool_within, signal};
+pub use programs::{Lines, end_of, expect_end_of, run_tool, run_tool_within, signal};
 pub use session::Session;
 pub use small_disk::SmallDisk;
 pub use status::storage_node;
@@ -252,17 +252,27 @@ impl Cluster {
     /// The same, with further arguments, and from a template where one fits.
     ///
     /// A new cluster whose pages are to come from the volume has no retention window unless they
-    /// name one: within a window nothing is folded, and a read of a version that is gone would pass.
+    /// name one: within a window nothing is folded, and a read of a version that is gone would pass. A new cluster without a
+    /// window has no backup either, which would hold versions back until its next upload.
     pub fn start_with(&mut self, arguments: &[&str]) -> Result<()> {
         let has_smallest_cache = |(name, value): &(String, String)| name.ends_with("CACHE_SIZE") && value == "128kB";
         let folds_at_once = self.environment.iter().any(has_smallest_cache)
             && !arguments.contains(&"--retention")
             && !self.directory.join("cluster.json").exists();
         let window: &[&str] = if folds_at_once { &["--retention", "0"] } else { &[] };
+        let is_new = !self.directory.join("cluster.json").exists();
         // A template has no reader, and `up` adds the default one only to a cluster that it creates.
         let lacks_reader = self.copy_template(arguments)? && !self.has_no_reader && !arguments.contains(&"--readers");
         let reader: &[&str] = if lacks_reader { &["--readers", "1"] } else { &[] };
-        self.run_up(&[window, reader, arguments].concat())
+        let arguments = [window, reader, arguments].concat();
+        self.run_up(&arguments)?;
+        if is_new
+            && arguments.windows(2).any(|pair| pair == ["--retention", "0"])
+            && !arguments.contains(&"--no-backup")
+        {
+            self.borealis(&["backup", "off"])?;
+        }
+        Ok(())
     }
 
     fn run_up(&mut self, arguments: &[&str]) -> Result<()> {

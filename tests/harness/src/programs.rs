@@ -81,12 +81,6 @@ pub fn run_tool_within(command: &mut Command, limit: Duration) -> Result<()> {
     checked(&what, tool.wait_with_output()?).map(drop)
 }
 
-/// The endpoint that a command has printed.
-pub fn endpoint(said: &str) -> Result<&str> {
-    let url = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
-    url.with_context(|| format!("no endpoint in: {said}"))
-}
-
 /// Declares the restart of the daemon or the database server that has this process.
 pub fn expect_end_of(pid: &str) {
     let read = |file| std::fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();

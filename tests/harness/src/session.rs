@@ -62,6 +62,18 @@ impl Cluster {
         Ok(url.with_context(|| format!("there is no endpoint {path}"))?.to_owned())
     }
 
+    /// The cluster endpoint that a command has printed, with the password that it has masked.
+    pub fn printed_endpoint(&self, said: &str) -> Result<String> {
+        let printed = said.lines().find_map(|line| line.strip_prefix("cluster endpoint: "));
+        let (_, address) = printed
+            .and_then(|url| url.split_once(":***@"))
+            .with_context(|| format!("no masked endpoint in: {said}"))?;
+        let clusters: Vec<Value> = serde_json::from_str(&self.borealis(&["cluster", "list", "--json"])?)?;
+        let mut urls = clusters.iter().filter_map(|cluster| cluster["endpoint"].as_str());
+        let url = urls.find(|url| url.ends_with(address));
+        Ok(url.with_context(|| format!("no cluster is at {address}"))?.to_owned())
+    }
+
     /// Starts the proxy anew with these of its settings changed.
     pub fn configure_proxy(&self, changed: Value) -> Result<()> {
         self.configure("proxy", |settings| {

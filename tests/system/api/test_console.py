@@ -214,7 +214,7 @@ def test_the_keyboard_operates_a_dialog_and_a_refresh_keeps_the_focus(console):
 @pytest.mark.long
 def test_backups_snapshots_clones_and_removal(borealis, console):
     name, timeline = "console-source", console.card("Timeline")
-    borealis.run("cluster", "create", name, "--readers", 0)
+    borealis.run("cluster", "create", name, "--readers", 0, "--no-backup")
     console.visit(f"clusters/{name}/recovery")
     console.act("Turn backup on")
     borealis.psql(name, "CREATE TABLE t AS SELECT 1 AS n")

@@ -4,7 +4,8 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from installation import Installation
+import pytest
+from installation import Installation, refused
 
 ATTRIBUTES = {"MasterUsername": "app", "DatabaseName": "orders", "DeletionProtection": True}
 TAGS = [{"Key": "team", "Value": "sales"}]
@@ -63,8 +64,8 @@ def test_the_store_and_the_key_are_enough_to_restore_a_cluster_and_its_descripti
             lost.run("encryption", "default-key", "--key", key)
             secret, original = create_shop(lost), options(lost, "shop")
 
-        (repository,) = lost.json("backup", "list", f"file://{store}")
-        assert "/shop-" in repository["url"] and repository["spans"]
+        (repository,) = [one for one in lost.json("backup", "list", f"file://{store}") if "/shop-" in one["url"]]
+        assert repository["spans"]
         with Installation.running("--restore", repository["url"]) as restored:
             rds, cluster = restored.client("rds"), describe(restored, "main")
             expected = ATTRIBUTES | {"TagList": TAGS, "DBClusterParameterGroup": "tuned"}
@@ -100,3 +101,34 @@ def test_the_store_and_the_key_are_enough_to_restore_a_cluster_and_its_descripti
             assert len(twin["DBClusterMembers"]) == 2 and options(restored, "twin") == options(restored, "main")
             assert (drill["MasterUsername"], drill["DeletionProtection"], drill["TagList"]) == ("app", False, [])
             assert describe(restored, "main")["DBClusterMembers"] == cluster["DBClusterMembers"]
+
+
+@pytest.mark.long
+def test_a_generated_key_is_exported_before_a_backup_leaves_the_host():
+    with tempfile.TemporaryDirectory(prefix="borealis-test-store-") as folder:
+        store, key = Path(folder, "store"), Path(folder, "key")
+        store.mkdir()
+        shop = {"DBClusterIdentifier": "shop", "Engine": "aurora-postgresql", "StorageEncrypted": True}
+        shop |= {"MasterUsername": "app", "MasterUserPassword": "master-password"}
+        with Installation.running("--readers", "0") as lost:
+            for path in [folder, store]:
+                shutil.chown(path, lost.directory.stat().st_uid)
+            lost.run("backup", "store", "set", f"file://{store}")
+            rds = lost.client("rds")
+            with refused("KMSKeyNotAccessibleFault", "borealis encryption export-key"):
+                rds.create_db_cluster(**shop)
+            lost.run("encryption", "export-key", key)
+            rds.create_db_cluster(**shop)
+            rds.create_db_instance(
+                DBClusterIdentifier="shop",
+                Engine="aurora-postgresql",
+                DBInstanceIdentifier="shop-1",
+                DBInstanceClass="db.t4g.medium",
+            )
+            lost.wait("db_instance_available", DBInstanceIdentifier="shop-1")
+            lost.psql("shop", "CREATE TABLE orders AS SELECT 7")
+            lost.run("backup", "now", "--cluster", "shop")
+
+        (url,) = [one["url"] for one in lost.json("backup", "list", f"file://{store}") if "/shop-" in one["url"]]
+        with Installation.running("--restore", url, "--backup-key", f"file:{key}", "--readers", "0") as restored:
+            assert restored.psql("main", "TABLE orders") == "7"

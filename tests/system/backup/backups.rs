@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
-use harness::{Cluster, SOON, Session, endpoint, new_directory};
+use harness::{Cluster, SOON, Session, new_directory};
 use parquet::file::reader::SerializedFileReader;
 use parquet::record::Field;
 use serde_json::Value;
@@ -113,7 +113,7 @@ pub fn check_fork(
     check: impl FnOnce(&str) -> Result<()>,
 ) -> Result<()> {
     let said = cluster.borealis(&[&[command, "trial"], arguments].concat())?;
-    check(endpoint(&said)?)?;
+    check(&cluster.printed_endpoint(&said)?)?;
     cluster.borealis(&["cluster", "stop", "trial"])?;
     cluster.borealis(&["cluster", "remove", "trial"]).map(drop)
 }
@@ -287,7 +287,7 @@ fn a_long_round_has_what_was_dropped_and_cut_off_although_storage_nodes_have_fol
         std::fs::remove_file(object)?;
     }
     let said = cluster.borealis(&["restore", "trial", "--from", &shelf.url("shop")])?;
-    let restored = Session::open(endpoint(&said)?)?;
+    let restored = Session::open(&cluster.printed_endpoint(&said)?)?;
     for query in [
         DATABASES,
         "SELECT pg_relation_size('t')",
@@ -295,7 +295,7 @@ fn a_long_round_has_what_was_dropped_and_cut_off_although_storage_nodes_have_fol
     ] {
         assert_eq!(restored.sql(query)?, cluster.sql(query)?, "{query}");
     }
-    check(endpoint(&said)?, &last)
+    check(&cluster.printed_endpoint(&said)?, &last)
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::bucket::{KEY, Relay, SECRET, Server, command, isolate};
 use harness::exposition::get;
-use harness::{Cluster, Ledger, SOON, endpoint, random_below};
+use harness::{Cluster, Ledger, SOON, random_below};
 use metadata_store::{Connection, Store};
 
 use crate::backup::backups::{
@@ -72,7 +72,7 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
     let said = succeeds(&mut command(&cluster, &from_vault, (&url, SECRET)))?;
     // Only a bucket that has taken a lease is read later.
     ensure!(said.contains("are read from the store when needed"), "{said}");
-    check(endpoint(&said)?, &kept)?;
+    check(&cluster.printed_endpoint(&said)?, &kept)?;
     let with_link = |name: &str, time: &str| -> Result<Command> {
         std::fs::write(
             shelf.path(name),
@@ -83,7 +83,10 @@ fn a_bucket_that_fails_takes_a_backup_and_gives_snapshots_to_others() -> Result<
         Ok(command)
     };
     let mut late = with_link("late", "1s")?;
-    check(endpoint(&succeeds(&mut with_link("gift", "1h")?)?)?, &kept)?;
+    check(
+        &cluster.printed_endpoint(&succeeds(&mut with_link("gift", "1h")?)?)?,
+        &kept,
+    )?;
     let link = std::fs::read_to_string(shelf.path("late"))?;
     let (address, path) = link.trim()["http://".len()..].split_once('/').context("a URL")?;
     cluster.wait_for("the link to end", SOON, |_| {

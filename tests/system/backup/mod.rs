@@ -1,5 +1,6 @@
 //! Continuous backup, snapshots and point-in-time restore.
 
+mod automatic;
 pub mod backups;
 pub mod buckets;
 mod damage;

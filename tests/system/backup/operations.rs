@@ -55,7 +55,7 @@ fn check_export(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
 #[test]
 fn backup_commands_have_results_error_codes_and_dry_runs_that_change_nothing() -> Result<()> {
     let (shelf, mut cluster) = (Shelf::new("operations")?, Cluster::prepare("dry-runs", &[])?);
-    cluster.start()?;
+    cluster.start_with(&["--no-backup"])?;
     cluster.sql("CREATE TABLE t AS SELECT 7 AS number")?;
     let (url, vault) = (shelf.url("shop"), shelf.url("vault"));
     check_refused(&cluster, &["backup", "off"], "not-found")?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, Session, endpoint, run_tool};
+use harness::{Cluster, Session, run_tool};
 
 use crate::backup::backups::{Shelf, files};
 
@@ -43,7 +43,7 @@ fn configure(cluster: &Cluster, shelf: &Shelf) -> Result<()> {
 fn a_clone_has_every_file_and_a_restore_every_file_but_the_private_key() -> Result<()> {
     let (shelf, cluster) = (Shelf::new("shelf")?, Cluster::up("referenced", &[])?);
     configure(&cluster, &shelf)?;
-    let clone = Session::open(endpoint(&cluster.borealis(&["clone", "copy"])?)?)?;
+    let clone = Session::open(&cluster.printed_endpoint(&cluster.borealis(&["clone", "copy"])?)?)?;
     assert_eq!(clone.sql(SETTINGS)?, EXPECTED);
     ensure!(clone.sql("SHOW ssl_key_file")?.contains("/clusters/"));
 

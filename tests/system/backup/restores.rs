@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON, Session, endpoint};
+use harness::{Cluster, SOON, Session};
 use serde_json::{Value, json};
 
 use crate::backup::backups::{Shelf, change, check, files, refused, with_table};
@@ -138,7 +138,7 @@ fn a_restore_in_another_directory_keeps_its_objects_by_a_lease_or_fetches_first(
         "{warned}"
     );
     std::fs::rename(shelf.path("shop"), shelf.path("unmounted"))?;
-    assert_eq!(Session::open(endpoint(&said)?)?.sql(CHECKSUM)?, far);
+    assert_eq!(Session::open(&restored.printed_endpoint(&said)?)?.sql(CHECKSUM)?, far);
     Ok(())
 }
 
@@ -158,7 +158,7 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
 
     let said = cluster.borealis(&["restore", "early", "--snapshot", "kept"])?;
     ensure!(said.contains("are read from the store when needed"), "{said}");
-    let early = endpoint(&said)?;
+    let early = &cluster.printed_endpoint(&said)?;
     check(early, &noted)?;
     let name = object.file_name().context("a name")?.display().to_string();
     wait_for_error(&cluster, &format!("{name} is damaged"))?;
@@ -187,7 +187,7 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
     let session = Session::open(early)?;
     session.sql("SELECT bt_index_parent_check('t_pkey', true, true); UPDATE t SET filler = 'later' WHERE id < 100")?;
     let cloned = cluster.borealis(&["clone", "twin", "--from", "early"])?;
-    check_refusal(&cluster, endpoint(&cloned)?, &url)?;
+    check_refusal(&cluster, &cluster.printed_endpoint(&cloned)?, &url)?;
 
     std::fs::write(shelf.path("unmounted/data").join(&name), sound)?;
     std::fs::rename(shelf.path("unmounted"), shelf.path("shop"))?;
@@ -200,7 +200,7 @@ fn a_restore_answers_without_a_piece_that_it_cannot_get_and_fetches_that_when_it
     cluster.wait_for("the old objects to go", SOON, |cluster| {
         change(cluster, 10).map(|_| !object.exists())
     })?;
-    assert_eq!(Session::open(endpoint(&cloned)?)?.sql(CHECKSUM)?, far);
+    assert_eq!(Session::open(&cluster.printed_endpoint(&cloned)?)?.sql(CHECKSUM)?, far);
     // It fails if anything is damaged.
     cluster.borealis(&["storage", "scrub", "--all", "--wait"]).map(drop)
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use harness::bucket::{Relay, SECRET, Server, command, isolate};
-use harness::{Cluster, SOON, endpoint, marker};
+use harness::{Cluster, SOON, marker};
 
 use crate::backup::backups::{Noted, Shelf, change, check, check_restore, files, refused, report};
 use crate::backup::buckets::succeeds;
@@ -165,7 +165,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
     )?;
     let said = succeeds(restore.args(["--key", &partner]).stdin(File::open(shelf.path("link"))?))?;
     ensure!(said.contains("are read from the store when needed"), "{said}");
-    check(endpoint(&said)?, &kept)
+    check(&cluster.printed_endpoint(&said)?, &kept)
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::wire::{Wire, query};
-use harness::{Cluster, SOON, Session, endpoint};
+use harness::{Cluster, SOON, Session};
 
 use crate::backup::backups::Shelf;
 
@@ -181,7 +181,7 @@ fn scans_readers_and_planned_operations_have_every_acknowledged_commit() -> Resu
     }
     burst(&mut idle)?;
     let cloned = cluster.borealis(&["clone", "copy"])?;
-    assert_eq!(cluster.sql_at(endpoint(&cloned)?, COUNT)?, "500");
+    assert_eq!(cluster.sql_at(&cluster.printed_endpoint(&cloned)?, COUNT)?, "500");
     burst(&mut client)?;
     cluster.borealis(&["down"])?;
     cluster.start()?;
@@ -209,7 +209,7 @@ fn an_operation_that_would_lack_acknowledged_commits_is_refused() -> Result<()> 
     assert_eq!(suspended.answer()?, INSERTED);
     cluster.borealis(&["snapshot", "create", "kept"])?;
     let restored = cluster.borealis(&["restore", "restored", "--snapshot", "kept"])?;
-    assert_eq!(cluster.sql_at(endpoint(&restored)?, COUNT)?, "201");
+    assert_eq!(cluster.sql_at(&cluster.printed_endpoint(&restored)?, COUNT)?, "201");
     Ok(())
 }
 

@@ -15,7 +15,7 @@ fn start(network: &Network, host: &Host) -> Result<()> {
     let members = Vec::from_iter(all.iter().map(|host| host.address().to_string())).join(",");
     std::fs::write(host.disk().join("entrypoint.sh"), ENTRY_POINT)?;
     host.shell(&format!(
-        "BOREALIS_ZONE={} BOREALIS_ADVERTISE={} BOREALIS_FIRST_HOST={:?} BOREALIS_JOIN={members} BOREALIS_JOIN_TOKEN_FILE={} \
+        "BOREALIS_BACKUP=none BOREALIS_ZONE={} BOREALIS_ADVERTISE={} BOREALIS_FIRST_HOST={:?} BOREALIS_JOIN={members} BOREALIS_JOIN_TOKEN_FILE={} \
          setpriv --bounding-set {CAPABILITIES} setsid --fork sh {DISK}/entrypoint.sh --readers 2 </dev/null >>{DISK}/entrypoint.log 2>&1",
         host.zone(),
         host.address(),

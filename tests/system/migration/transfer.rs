@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::hosts::{self, DISK};
-use harness::{Cluster, SOON, Session, endpoint};
+use harness::{Cluster, SOON, Session};
 use stock_postgresql::{Scratch, Server, command, run};
 
 use crate::backup::backups::Shelf;
@@ -133,7 +133,11 @@ fn check_copies(cluster: &Cluster, expected: &str) -> Result<()> {
         &["restore", "restored", "--snapshot", "imported"],
     ] {
         let created = cluster.borealis(command)?;
-        assert_eq!(cluster.sql_at(endpoint(&created)?, CONTENTS)?, expected, "{command:?}");
+        assert_eq!(
+            cluster.sql_at(&cluster.printed_endpoint(&created)?, CONTENTS)?,
+            expected,
+            "{command:?}"
+        );
         cluster.borealis(&["cluster", "stop", command[1]])?;
         cluster.borealis(&["cluster", "remove", command[1], "--yes"])?;
     }

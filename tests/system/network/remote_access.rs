@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 use bytes::BytesMut;
 use harness::wire::{Wire, query};
-use harness::{Cluster, SOON, end_of, endpoint, postgresql_bin, signal};
+use harness::{Cluster, SOON, end_of, postgresql_bin, signal};
 use postgres_protocol::message::frontend;
 use serde_json::json;
 
@@ -200,7 +200,7 @@ fn encrypted_clients_need_their_password(machine: &Machine, cluster: &Cluster) -
         cluster.url(),
         url("/reader")?,
         url("/custom/custom")?,
-        endpoint(&clone)?,
+        &cluster.printed_endpoint(&clone)?,
     ] {
         assert_has(url.to_owned(), "@db.example:");
         for (options, address) in [

@@ -2,7 +2,6 @@
 
 use std::fs::File;
 use std::io::Read;
-use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -227,24 +226,26 @@ impl Foreground {
     }
 }
 
-/// Others than the owner may read the journal of a service.
+/// Others than the owner may read the log of a service or a container.
 #[test]
-fn no_password_is_printed_into_the_journal() -> Result<()> {
+fn no_password_is_printed_into_a_log() -> Result<()> {
     let cluster = Cluster::prepare("journal", &[])?;
     let path = cluster.directory().with_file_name("journal");
     let journal = File::create(&path)?;
-    let facts = journal.metadata()?;
     let port = cluster.port().to_string();
     let mut up = cluster.borealis_command(&["up", "--foreground", "--port", &port]);
-    up.env("JOURNAL_STREAM", format!("{}:{}", facts.dev(), facts.ino()));
     let child = up.stdout(journal).stderr(Stdio::piped()).spawn()?;
     let up = Foreground { child };
     cluster.wait_for("the endpoint", SOON, |_| {
-        Ok(std::fs::read_to_string(&path)?.contains("cluster endpoint: postgres://postgres@127.0.0.1:"))
+        Ok(std::fs::read_to_string(&path)?.contains("cluster endpoint: postgres://postgres:***@127.0.0.1:"))
     })?;
     let password = std::fs::read_to_string(cluster.directory().join("secrets/password"))?;
-    let printed = std::fs::read_to_string(&path)?;
+    let mut printed = std::fs::read_to_string(&path)?;
+    for command in [&["status"][..], &["endpoint", "list"], &["clone", "copy"]] {
+        printed += &cluster.borealis(command)?;
+    }
     ensure!(!printed.contains(password.trim()), "{printed}");
+    ensure!(cluster.borealis(&["connection-string"])?.contains(password.trim()));
     send(up.child.id(), Signal::TERM)?;
     up.ends(&cluster)
 }

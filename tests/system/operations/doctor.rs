@@ -18,7 +18,7 @@ fn findings_follow_the_cluster_and_the_bundle_has_no_secret() -> Result<()> {
     };
     let (_, text) = doctor(&[])?;
     for expected in [
-        "has no backup",
+        "the backup is on the cluster's disk",
         "no alarm has a destination",
         "does not survive",
         "ok       certificates",

@@ -46,6 +46,23 @@ fn a_noexec_mount_is_named_before_anything_is_created() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_directory_in_memory_is_refused_until_it_is_declared_temporary() -> Result<()> {
+    // The cluster has to end before its disk does.
+    let disk;
+    let mut cluster = Cluster::prepare("tmpfs", &[])?.without_reader();
+    cluster.set_variable("BOREALIS_TEMPORARY", "0");
+    std::fs::create_dir(cluster.directory())?;
+    disk = SmallDisk::mount_if_permitted(cluster.directory(), 1 << 30)?;
+    let Some(disk) = &disk else { return Ok(()) };
+    let port = cluster.port().to_string();
+    refused(&mut cluster.borealis_command(&["up", "--port", &port]), "is in memory")?;
+    ensure!(std::fs::read_dir(disk.folder())?.next().is_none());
+    cluster.borealis(&["up", "--port", &port, "--temporary"])?;
+    cluster.borealis(&["down"])?;
+    cluster.start()
+}
+
 /// A container's default: no privileges, and 64 MB of `/dev/shm`.
 #[test]
 fn an_ordinary_user_runs_a_cluster_with_64_mb_of_shared_memory() -> Result<()> {

@@ -35,7 +35,7 @@ fn expect_health(cluster: &Cluster, code: i32, line: &str) -> Result<()> {
 }
 
 #[test]
-fn health_follows_the_cluster_and_passwords_are_masked_on_a_terminal_only() -> Result<()> {
+fn health_follows_the_cluster_and_text_masks_passwords() -> Result<()> {
     let cluster = Cluster::up("health", &[])?;
     expect_health(&cluster, 0, "healthy")?;
     for command in ["status", "endpoint add reports reader-1", "endpoint list"] {
@@ -49,7 +49,10 @@ fn health_follows_the_cluster_and_passwords_are_masked_on_a_terminal_only() -> R
         ensure!(on_terminal(&cluster, command)?.contains(cluster.url()), "{command}");
     }
     let piped = cluster.borealis(&["status"])?;
-    ensure!(piped.starts_with("volume ") && piped.contains(cluster.url()), "{piped}");
+    ensure!(
+        piped.starts_with("volume ") && piped.contains("postgres:***@"),
+        "{piped}"
+    );
     assert_eq!(
         cluster.borealis(&["connection-string", "reports"])?.trim(),
         cluster.endpoint("custom/reports")?

@@ -7,7 +7,7 @@ use harness::{Cluster, Ports, program};
 
 const README: &str = include_str!("../../../README.md");
 /// Where README's cluster is, and where it listens.
-const DIRECTORY: &str = "/tmp/demo";
+const DIRECTORY: &str = "/var/tmp/demo";
 const PORT: &str = "--port 5611";
 /// Stands for lines that README leaves out.
 const LEFT_OUT: &str = "  …";

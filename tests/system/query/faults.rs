@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::hosts::{self, PORT};
-use harness::{Cluster, SOON, Session, endpoint, signal};
+use harness::{Cluster, SOON, Session, signal};
 use serde_json::Value;
 
 use super::answers::{Order, force, same_rows};
@@ -78,7 +78,7 @@ fn an_encrypted_cluster_and_its_clone_scan_their_own_rows() -> Result<()> {
     cluster.start_with(&["--key", &key])?;
     let main = connect(cluster.url())?;
     create_table(&main)?;
-    let clone = connect(endpoint(&cluster.borealis(&["clone", "other"])?)?)?;
+    let clone = connect(&cluster.printed_endpoint(&cluster.borealis(&["clone", "other"])?)?)?;
     main.sql("DELETE FROM t WHERE kind = 1")?;
     clone.sql("UPDATE t SET amount = 0 WHERE kind = 2")?;
     check(&main)?;

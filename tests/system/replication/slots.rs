@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use harness::exposition::scrape;
 use harness::wire::Wire;
-use harness::{Cluster, SOON, Session, endpoint};
+use harness::{Cluster, SOON, Session};
 use serde_json::Value;
 
 const REPLICATION: &[u8] = b"replication\0database\0";
@@ -200,7 +200,10 @@ fn a_slot_outlives_its_local_wal_and_a_pause_but_does_not_serve_a_clone() -> Res
     cluster.sql("INSERT INTO t DEFAULT VALUES")?;
     let output = cluster.borealis(&["clone", "copy"])?;
     ensure!(output.contains("slot s is invalid"), "{output}");
-    refused(cluster.sql_at(endpoint(&output)?, &count), "can no longer");
+    refused(
+        cluster.sql_at(&cluster.printed_endpoint(&output)?, &count),
+        "can no longer",
+    );
     cluster.borealis(&["cluster", "stop", "copy"])?;
 
     let consumer = Wire::open_with(cluster.url(), REPLICATION)?;

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON, endpoint, hosts, run_tool, signal};
+use harness::{Cluster, SOON, hosts, run_tool, signal};
 use serde_json::Value;
 
 use super::PAUSE_SOON;
@@ -96,7 +96,10 @@ fn a_paused_cluster_is_healthy_and_resumes_only_for_what_needs_a_server() -> Res
         wait_for_metric(&cluster, "CPUUtilization", 0.0)?;
         wait_for_metric(&cluster, "InstanceAvailable", 1.0)?;
         cluster.back_up_beside()?;
-        assert_eq!(cluster.sql_at(endpoint(&run(&cluster, "clone copy")?)?, READ)?, "7");
+        assert_eq!(
+            cluster.sql_at(&cluster.printed_endpoint(&run(&cluster, "clone copy")?)?, READ)?,
+            "7"
+        );
         Ok(())
     })?;
 
@@ -160,7 +163,7 @@ fn changes_and_failures_of_paused_clusters() -> Result<()> {
     cluster.start_with(&[])?;
     cluster.sql(CREATE)?;
     cluster.borealis(PAUSE_SOON)?;
-    let clone = |name: &str| anyhow::Ok(endpoint(&run(&cluster, &format!("clone {name}"))?)?.to_owned());
+    let clone = |name: &str| anyhow::Ok(cluster.printed_endpoint(&run(&cluster, &format!("clone {name}"))?)?);
     let (frozen, _) = (clone("frozen")?, clone("removed")?);
     let urls = Result::<Vec<_>>::from_iter((0..COMMANDS.len()).map(|number| clone(&format!("c{number}"))))?;
     for (number, (command, url)) in COMMANDS.iter().zip(&urls).enumerate() {

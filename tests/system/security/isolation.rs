@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON, Session, endpoint, run_tool};
+use harness::{Cluster, SOON, Session, run_tool};
 use serde_json::Value;
 
 use crate::backup::backups::{Shelf, files, refused};
@@ -66,7 +66,7 @@ fn a_superuser_reaches_no_secret_no_daemon_and_no_other_cluster() -> Result<()> 
     let (shelf, directory) = (Shelf::new("isolated-shelf")?, cluster.directory().display());
     write_private(&cluster, &shelf.path("master.key"), MASTER_KEY)?;
     cluster.borealis(&["backup", "to", &shelf.url("shop")])?;
-    let clone = Session::open(endpoint(&cluster.borealis(&["clone", "other"])?)?)?;
+    let clone = Session::open(&cluster.printed_endpoint(&cluster.borealis(&["clone", "other"])?)?)?;
     let main = Session::open(cluster.url())?;
     assert_eq!(shell(&main, "id -u")?, user.to_string());
     assert_ne!(shell(&clone, "id -u")?, user.to_string());
@@ -243,5 +243,23 @@ fn an_operators_files_and_peer_logins_work_with_and_without_isolation() -> Resul
     assert_eq!(cluster.writer()?["isolation"]["isolated"], Value::Bool(false));
     ensure!(cluster.borealis(&["status"])?.contains("isolation: off; the setting"));
     assert_eq!(directory.metadata()?.mode() & 0o777, 0o700);
+    Ok(())
+}
+
+#[test]
+fn isolation_ends_only_when_the_operator_turns_it_off() -> Result<()> {
+    let mut cluster = Cluster::up_without_reader("unisolated", &[])?;
+    if cluster.server_user()?.is_none() {
+        return Ok(());
+    }
+    cluster.borealis(&["down"])?;
+    // The servers' user could no longer reach the directory.
+    let (parent, owner) = (cluster.directory().with_file_name(""), cluster.directory().metadata()?);
+    chown(&parent, Some(owner.uid()), None)?;
+    fs::set_permissions(&parent, PermissionsExt::from_mode(0o700))?;
+    refused(&mut cluster.borealis_command(&["up"]), "would not be isolated")?;
+    cluster.start_with(&["--isolation", "off"])?;
+    let findings = String::from_utf8(cluster.borealis_output(&["doctor"])?.stdout)?;
+    ensure!(findings.contains("is not isolated"), "{findings}");
     Ok(())
 }

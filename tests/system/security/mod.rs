@@ -1,5 +1,6 @@
-//! IAM authentication, password rotation, the isolation of database servers, and the audit log.
+//! IAM authentication, password rotation, the isolation of database servers, leaks, and the audit log.
 
 mod audit;
+mod canary;
 mod isolation;
 mod password_rotation;

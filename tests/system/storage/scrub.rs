@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, Ledger, SOON, STOCK_SCANS, endpoint, storage_node};
+use harness::{Cluster, Ledger, SOON, STOCK_SCANS, storage_node};
 use serde_json::Value;
 
 /// Small, so that every page is read from a storage node.
@@ -214,7 +214,7 @@ fn a_shared_layer_that_rots_is_mended_for_every_cluster_and_its_disk_is_free_aft
         cluster.borealis(&["cluster", "stop", name])?;
         cluster.borealis(&["cluster", "remove", name])
     };
-    let parent = endpoint(&cluster.borealis(&["clone", "parent"])?)?.to_owned();
+    let parent = cluster.printed_endpoint(&cluster.borealis(&["clone", "parent"])?)?;
     let (empty, bytes_before) = (
         cluster.sql_at(&parent, "SELECT clock_timestamp()")?,
         layer_bytes(&cluster)?,
@@ -222,7 +222,7 @@ fn a_shared_layer_that_rots_is_mended_for_every_cluster_and_its_disk_is_free_aft
     let rows = "SELECT id, sha512(id::text::bytea)::text AS filler FROM generate_series(1, 200000) id";
     cluster.sql_at(&parent, &format!("CREATE TABLE big AS {rows}"))?;
     let sums = cluster.sql_at(&parent, SUMS)?;
-    let child = endpoint(&cluster.borealis(&["clone", "child", "--from", "parent"])?)?.to_owned();
+    let child = cluster.printed_endpoint(&cluster.borealis(&["clone", "child", "--from", "parent"])?)?;
 
     let mut attempts = 0;
     while !is_found_and_mended(&cluster, "storage-1", flip_bits)? {

@@ -1,7 +1,7 @@
 //! The first start after a backtrack or a clone: it succeeds whatever the target holds, and nothing continues on a wrong history.
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, SOON, endpoint};
+use harness::{Cluster, SOON};
 use stock_postgresql::{Scratch, Server};
 
 const NOW: &str = "SELECT clock_timestamp()";
@@ -37,7 +37,7 @@ fn subscriptions_are_disabled_before_they_can_skip_a_change() -> Result<()> {
     ] {
         let output = cluster.borealis(&[&["clone", name, "--with-jobs"], options].concat())?;
         ensure!(output.contains(notice), "{output}");
-        assert_eq!(cluster.sql_at(endpoint(&output)?, &state)?, expected);
+        assert_eq!(cluster.sql_at(&cluster.printed_endpoint(&output)?, &state)?, expected);
         cluster.borealis(&["cluster", "stop", name])?;
     }
 
@@ -128,7 +128,7 @@ fn lower_limits_and_odd_defaults_do_not_prevent_a_start() -> Result<()> {
         Ok(())
     };
     let output = cluster.borealis(&["clone", "prepared", "--at", &target])?;
-    commit(endpoint(&output)?, &output)?;
+    commit(&cluster.printed_endpoint(&output)?, &output)?;
     cluster.borealis(&["cluster", "stop", "prepared"])?;
     commit(cluster.url(), &cluster.borealis(&["backtrack", "--to", &target])?)?;
     assert_eq!(cluster.caught_up("reader-1")?.sql(ROWS)?, "1");
@@ -143,7 +143,10 @@ fn lower_limits_and_odd_defaults_do_not_prevent_a_start() -> Result<()> {
          ALTER DATABASE postgres SET session_preload_libraries = nowhere; ALTER DATABASE template1 ALLOW_CONNECTIONS false;",
     )?;
     let output = cluster.borealis(&["clone", "defaults"])?;
-    let url = format!("{}shop", endpoint(&output)?.trim_end_matches("postgres"));
+    let url = format!(
+        "{}shop",
+        cluster.printed_endpoint(&output)?.trim_end_matches("postgres")
+    );
     ensure!(!url.contains(cluster.password()), "{output}");
     assert_eq!(cluster.sql_at(&url, "SHOW role; SHOW search_path")?, "owner\nnowhere");
     Ok(())

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
-use harness::{Cluster, Session, endpoint};
+use harness::{Cluster, Session};
 use serde_json::Value;
 
 use crate::clients::transactions_a_second;

@@ -1,7 +1,7 @@
 //! Binlog replication does not continue across a backtrack or into a clone.
 
 use anyhow::{Context, Result, ensure};
-use harness::{Cluster, SOON, endpoint};
+use harness::{Cluster, SOON};
 use mariadb_tests::{Address, SMALLEST_POOL, Stock, replace_writer, sql, up};
 
 const ROWS: &str = "SELECT GROUP_CONCAT(n ORDER BY n) FROM d.t";
@@ -55,7 +55,7 @@ fn replication_stops_in_both_directions_when_history_changes() -> Result<()> {
 
     let output = cluster.borealis(&["clone", "copy", "--at", &target])?;
     ensure!(output.contains("the binlog was reset"), "{output}");
-    let clone = Address::of(endpoint(&output)?)?;
+    let clone = Address::of(&cluster.printed_endpoint(&output)?)?;
     let output = cluster.borealis(&["backtrack", "--to", &target])?;
     ensure!(
         output.contains("the binlog was reset") && !output.contains("into this cluster"),

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use harness::{SOON, endpoint};
+use harness::SOON;
 use mariadb_tests::{Address, SMALLEST_POOL, Session, replace_writer, sql, up};
 use test_support::MARIADB_PLUGINS;
 
@@ -62,7 +62,7 @@ fn plugins_prevent_neither_a_start_nor_the_new_password_of_a_clone() -> Result<(
         "INSTALL SONAME 'ha_spider'; INSTALL SONAME 'simple_password_check'",
     )?;
     replace_writer(&cluster, &["kill", "writer"])?;
-    let clone = Address::of(endpoint(&cluster.borealis(&["clone", "copy"])?)?)?;
+    let clone = Address::of(&cluster.printed_endpoint(&cluster.borealis(&["clone", "copy"])?)?)?;
     let state = "SELECT support, @@strict_password_validation, @@max_connections FROM information_schema.engines WHERE engine = 'SPIDER'";
     assert_eq!(clone.sql(state)?, "YES\t1\t77");
     Ok(())

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use anyhow::{Context, Result};
-use harness::{Cluster, SOON, endpoint};
+use harness::{Cluster, SOON};
 use mariadb_tests::{Address, SMALLEST_POOL, sql, up};
 
 use crate::{error_of, typed};
@@ -37,7 +37,7 @@ fn a_dropped_database_is_back_by_clone_backtrack_and_restore() -> Result<()> {
     sql(&cluster, "DROP DATABASE shop")?;
 
     let said = cluster.borealis(&["clone", "earlier", "--at", &before])?;
-    let clone = Address::of(endpoint(&said)?)?;
+    let clone = Address::of(&cluster.printed_endpoint(&said)?)?;
     assert_eq!(
         clone.sql(&format!("{COUNTS}; SELECT @@event_scheduler"))?,
         "30000\n5\nOFF"

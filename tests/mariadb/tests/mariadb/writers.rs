@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use harness::{Cluster, SOON, endpoint, hosts};
+use harness::{Cluster, SOON, hosts};
 use mariadb_tests::writers::{Writer, available, require_equal};
 use mariadb_tests::{Address, Ledger, Session, sql, up};
 
@@ -131,7 +131,7 @@ fn insert(writer: &Address, n: u32) -> Result<String> {
 
 /// The rows of a new clone or restore, which is then stopped.
 fn rows_of(cluster: &Cluster, command: &[&str]) -> Result<String> {
-    let rows = Address::of(endpoint(&cluster.borealis(command)?)?)?.sql(ROWS)?;
+    let rows = Address::of(&cluster.printed_endpoint(&cluster.borealis(command)?)?)?.sql(ROWS)?;
     cluster.borealis(&["cluster", "stop", command[1]]).map(|_| rows)
 }
 

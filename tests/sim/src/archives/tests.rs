@@ -15,7 +15,11 @@ use super::world::{KEEP_US, SMALL, TASKS, World};
 use crate::random::Random;
 
 /// Copies the snapshot `kept` with all its parts, whose versions only the simulated volume understands.
-fn copy_kept(from: &SimulatedStore, readable: &[DataKey], to: (&dyn Store, Option<&Keys>)) -> Result<Snapshot, ArchiveError> {
+fn copy_kept(
+    from: &SimulatedStore,
+    readable: &[DataKey],
+    to: (&dyn Store, Option<&Keys>),
+) -> Result<Snapshot, ArchiveError> {
     let catalog = Catalog::load(from)?;
     let plan = catalog.plan(from, &Wanted::Snapshot("kept".to_owned()))?;
     copy_snapshot(catalog.snapshot("kept")?, to, |mut writer| {
@@ -140,7 +144,7 @@ fn an_lsn_means_the_last_cut_at_or_below_it() {
 #[test]
 fn a_directory_that_was_put_back_or_runs_twice_changes_nothing() {
     let mut world = World::new(4, KEEP_US);
-    let (mut twin, mut of_twin) = (world.volume.clone(), Archiver::with_limits(KEEP_US, SMALL));
+    let (mut twin, mut of_twin) = (world.volume.clone(), Archiver::new(KEEP_US, SMALL));
     twin.random = Random::new(99);
     of_twin.step(Task::Increment, &world.store, &mut twin).unwrap();
     world.write_increments(2);
@@ -253,10 +257,7 @@ fn a_copy_of_a_snapshot_goes_on_where_it_broke_off() {
         .unwrap();
     volume.check(&other, &plan).unwrap();
     assert_eq!(other.contents().made_count, plan.objects().count() + 3);
-    assert_eq!(
-        copy_kept(&other, &[], (&*store, None)),
-        Err(ArchiveError::Foreign)
-    );
+    assert_eq!(copy_kept(&other, &[], (&*store, None)), Err(ArchiveError::Foreign));
     let ownership = Ownership {
         tokens: vec![0],
         ..Ownership::default()
@@ -281,4 +282,26 @@ fn another_version_of_the_format_is_refused_with_both_numbers() {
         refused.ends_with("has format version 3, this build reads versions up to 2"),
         "{refused}"
     );
+}
+
+#[test]
+fn a_clock_that_jumps_ahead_expires_nothing_early() {
+    let limits = Limits {
+        pause_us_max: 2 * KEEP_US,
+        ..SMALL
+    };
+    let oldest_after = |jump_us: u64, increments_count: usize| {
+        let mut world = World::with_limits(5, 60 * KEEP_US, limits);
+        world.write_levels(30);
+        let oldest_us = world.catalog().spans()[0].from_us;
+        world.volume.now_us += jump_us;
+        world.restart(60 * KEEP_US);
+        for _ in 0..increments_count {
+            world.volume.now_us += KEEP_US;
+            world.write_levels(1);
+        }
+        world.has(&world.catalog(), oldest_us)
+    };
+    assert!(oldest_after(100_000 * KEEP_US, 30));
+    assert!(!oldest_after(0, 200), "time that really passes still counts");
 }

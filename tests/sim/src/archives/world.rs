@@ -23,6 +23,7 @@ pub(super) const SMALL: Limits = Limits {
     // With several threads, a seed would not decide which read fails.
     check_reads_max: 1,
     checkpoint_bytes: 1 << 10,
+    pause_us_max: u64::MAX,
 };
 
 pub(super) struct World {
@@ -42,7 +43,7 @@ impl World {
         let mut world = World {
             volume: Volume::new(seed),
             store: SimulatedStore::new(!seed),
-            archiver: Archiver::with_limits(keep_us, limits),
+            archiver: Archiver::new(keep_us, limits),
             limits,
         };
         world.finish(Task::Increment).expect("nothing fails yet");
@@ -51,7 +52,7 @@ impl World {
 
     /// The archiver's process ends, and another one begins.
     pub(super) fn restart(&mut self, keep_us: u64) {
-        self.archiver = Archiver::with_limits(keep_us, self.limits);
+        self.archiver = Archiver::new(keep_us, self.limits);
     }
 
     pub(super) fn finish(&mut self, task: Task) -> Result<(), ArchiveError> {

@@ -8,6 +8,30 @@ use harness::Cluster;
 use stock_postgresql::{Scratch, Server, major};
 
 use super::fixture::refused;
+use crate::sessions::detached::url_of;
+
+#[test]
+fn a_login_that_the_source_refuses_is_refused_after_the_import() -> Result<()> {
+    let (scratch, mut cluster) = (Scratch::new("rules"), Cluster::prepare("rules", &[])?.without_reader());
+    let server = Server::initdb(scratch.path("data"), &[], "");
+    server.start();
+    server.query("CREATE ROLE tenant LOGIN PASSWORD 'secret'");
+    server.query("CREATE DATABASE tenant");
+    server.stop();
+    let (rules, data) = (server.data().join("pg_hba.conf"), server.data().to_string_lossy());
+    fs::write(&rules, "host @databases all 127.0.0.1/32 scram-sha-256\n")?;
+    refused(
+        &cluster,
+        &["up", "--port", &cluster.port().to_string(), "--import", &data],
+        "--import-hba",
+    )?;
+    fs::write(&rules, "host sameuser all 127.0.0.1/32 scram-sha-256\n")?;
+    cluster.start_with(&["--import", &data])?;
+    let login = |database| cluster.sql_at(&url_of(&cluster, "tenant", database), "SELECT 1");
+    assert_eq!(login("tenant")?, "1");
+    ensure!(format!("{:?}", login("postgres")).contains("pg_hba.conf"));
+    Ok(())
+}
 
 #[test]
 fn an_unfit_source_is_refused_with_the_reason() -> Result<()> {

@@ -1,7 +1,7 @@
 //! An epoch with several servers has one history, which can be forked, backed up, exported and recovered.
 
 use anyhow::{Context, Result};
-use harness::{Cluster, SOON, endpoint, signal};
+use harness::{Cluster, SOON, signal};
 
 use super::observation::{mariadb_sql, paused, writer_when};
 use crate::scaling::PAUSE_SOON;
@@ -37,7 +37,10 @@ fn check_history(engine: &str, numbers: &str, sql: impl Fn(&Cluster, &str, &str)
         (&["clone", "past", "--at", &ends[1]][..], "40000"),
         (&["restore", "latest"], "60000"),
     ] {
-        assert_eq!(sql(&cluster, endpoint(&cluster.borealis(command)?)?, COUNT)?, count);
+        assert_eq!(
+            sql(&cluster, &cluster.printed_endpoint(&cluster.borealis(command)?)?, COUNT)?,
+            count
+        );
         cluster.borealis(&["cluster", "stop", command[1]])?;
     }
     if engine == "postgresql" {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, Session};
 
-use super::{BALANCED, MEBIBYTE, endpoint, half_rate, loaded, remove, timed};
+use super::{BALANCED, MEBIBYTE, half_rate, loaded, remove, timed};
 use crate::spread::{distribution, in_turns};
 
 const CLONES_COUNT: usize = 20;
@@ -64,7 +64,7 @@ fn clones(cluster: &Cluster) -> Result<String> {
         stalls.push(stall.as_secs_f64() * 1e3);
         growths.push(fullest_mebibytes(cluster)? - before);
         ensure!(
-            cluster.sql_at(endpoint(&said)?, BALANCED)? == "t",
+            cluster.sql_at(&cluster.printed_endpoint(&said)?, BALANCED)? == "t",
             "{name} has half a transaction"
         );
         remove(cluster, &name)?;
@@ -105,7 +105,7 @@ fn many_clones(cluster: &Cluster) -> Result<String> {
         times.push(seconds);
         match number < KEPT_COUNT - IN_USE_COUNT {
             true => drop(cluster.borealis(&["cluster", "stop", &name])?),
-            false => in_use.push(endpoint(&said)?.to_owned()),
+            false => in_use.push(cluster.printed_endpoint(&said)?),
         }
     }
     for url in &in_use {

@@ -8,7 +8,7 @@ use harness::{Cluster, Session};
 use serde_json::Value;
 
 use super::backup::{DELAY, with_backup};
-use super::{BALANCED, endpoint, page_milliseconds};
+use super::{BALANCED, page_milliseconds};
 use crate::clients::transactions_a_second;
 use crate::machine::Machine;
 use crate::spread::median;
@@ -45,7 +45,10 @@ fn restore(cluster: &Cluster) -> Result<String> {
     let pages: u64 = cluster.sql("SELECT pg_relation_size('noise') / 8192")?.parse()?;
     let began = Instant::now();
     let said = cluster.borealis(&["restore", "back"])?;
-    let (url, session) = (endpoint(&said)?, Session::open(endpoint(&said)?)?);
+    let (url, session) = (
+        &cluster.printed_endpoint(&said)?,
+        Session::open(&cluster.printed_endpoint(&said)?)?,
+    );
     ensure!(session.sql(BALANCED)? == "t", "half a transaction");
     let answered = began.elapsed().as_secs_f64();
     let blocks = (0..PAGES_COUNT).map(|number| pages * number / PAGES_COUNT);

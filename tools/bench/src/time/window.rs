@@ -6,7 +6,7 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 use harness::{Cluster, Session};
 
-use super::{MEBIBYTE, compared, endpoint, page_milliseconds, remove};
+use super::{MEBIBYTE, compared, page_milliseconds, remove};
 use crate::clients::transactions_a_second;
 use crate::spread::{distribution, in_turns};
 
@@ -55,7 +55,7 @@ pub(super) fn run(seconds: u32) -> Result<String> {
         let age = began.elapsed().as_secs() - u64::from(seconds * moment / MOMENTS_COUNT);
         let said = window.borealis(&["clone", "then", "--at", &format!("{age}s")])?;
         times.push(page_milliseconds(
-            &Session::open(endpoint(&said)?)?,
+            &Session::open(&window.printed_endpoint(&said)?)?,
             "pgbench_branches",
             0,
         )?);
