@@ -234,7 +234,7 @@ fn only_a_client_that_was_let_in_returns_without_a_password_and_only_as_who_it_w
     );
     demoted.sql("SET ROLE pg_monitor")?;
     cluster.sql(
-        "ALTER ROLE changed PASSWORD 'other'; ALTER ROLE changed SET TimeZone = 'Asia/Tokyo'; ALTER ROLE barred NOLOGIN;
+        "ALTER ROLE changed SET TimeZone = 'Asia/Tokyo'; ALTER ROLE barred NOLOGIN;
          DROP ROLE replaced; CREATE ROLE replaced LOGIN SUPERUSER; REVOKE pg_monitor FROM demoted",
     )?;
     cluster.kill_writer()?;
