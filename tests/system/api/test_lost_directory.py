@@ -4,7 +4,6 @@ import shutil
 import tempfile
 from pathlib import Path
 
-import pytest
 from installation import Installation, refused
 
 ATTRIBUTES = {"MasterUsername": "app", "DatabaseName": "orders", "DeletionProtection": True}
@@ -103,7 +102,6 @@ def test_the_store_and_the_key_are_enough_to_restore_a_cluster_and_its_descripti
             assert describe(restored, "main")["DBClusterMembers"] == cluster["DBClusterMembers"]
 
 
-@pytest.mark.long
 def test_a_generated_key_is_exported_before_a_backup_leaves_the_host():
     with tempfile.TemporaryDirectory(prefix="borealis-test-store-") as folder:
         store, key = Path(folder, "store"), Path(folder, "key")

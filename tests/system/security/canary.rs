@@ -213,13 +213,11 @@ fn postgresql_leaks_no_row_and_no_secret() -> Result<()> {
 }
 
 #[test]
-#[ignore = "repeats a scenario of PostgreSQL"]
 fn mariadb_leaks_no_row_and_no_secret() -> Result<()> {
     nothing_leaks(MARIADB)
 }
 
 #[test]
-#[ignore = "repeats a scenario of PostgreSQL"]
 fn mysql_leaks_no_row_and_no_secret() -> Result<()> {
     nothing_leaks(MYSQL)
 }
