@@ -46,7 +46,7 @@ pub const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("host-link", &["local-requests", "wire-format", "io", "file-passing"]),
     ("node-link", &["units", "wire-format", "host-link"]),
-    ("object-store", &["units"]),
+    ("object-store", &["io"]),
     (
         "archive",
         &["units", "encryption", "timeline", "wire-format", "object-store"],

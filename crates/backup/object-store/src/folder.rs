@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use ::io::DiskSpace;
 use bytes::Bytes;
 
 use crate::store::{Creation, OBJECT_BYTES_MAX, Store, StoreError, Trouble};
@@ -42,10 +43,8 @@ impl Folder {
 
     /// Leaves the space free that a cluster on the same disk needs for drops and restarts.
     fn require_room(&self, bytes: u64) -> io::Result<()> {
-        let disk = rustix::fs::statvfs(&self.0)?;
-        let [free, total] = [disk.f_bavail, disk.f_blocks].map(|blocks| blocks.saturating_mul(disk.f_frsize));
-        // Some network file systems report no size.
-        match SMALL_OBJECT_BYTES <= bytes && 0 < total && free < units::disk_reserve_bytes(total) + bytes {
+        let disk = DiskSpace::of(&self.0)?;
+        match SMALL_OBJECT_BYTES <= bytes && 0 < disk.total_bytes && disk.free_bytes < disk.reserve_bytes() + bytes {
             true => Err(ErrorKind::StorageFull.into()),
             false => Ok(()),
         }

@@ -11,6 +11,7 @@ mod pacing;
 mod real;
 mod replace;
 pub mod reserve;
+mod space;
 mod syncing;
 
 pub use at_once::{at_once, prefetching};
@@ -19,4 +20,5 @@ pub use memory::MemoryDisk;
 pub use pacing::yield_disk;
 pub use real::RealDisk;
 pub use replace::{Access, replace_file};
+pub use space::DiskSpace;
 pub use syncing::sync_tree;

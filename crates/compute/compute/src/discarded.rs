@@ -13,7 +13,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use rustix::fs::statvfs;
+use ::io::DiskSpace;
 
 use crate::files::{DirectoryError, at, make};
 
@@ -40,8 +40,7 @@ pub struct Discarded {
 impl Discarded {
     /// Nothing yet.
     pub fn of(data: &Path) -> Result<Discarded, DirectoryError> {
-        let disk = statvfs(data).map_err(|error| at(data)(error.into()))?;
-        Discarded::with_room(data, disk.f_bavail.saturating_mul(disk.f_frsize))
+        Discarded::with_room(data, DiskSpace::of(data).map_err(at(data))?.free_bytes)
     }
 
     fn with_room(data: &Path, room_bytes: u64) -> Result<Discarded, DirectoryError> {

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use ::io::DiskSpace;
 use planner::progress::{DISK_LATENCY_MAX, Disk};
 use tokio::sync::watch;
 
@@ -66,11 +67,10 @@ fn write(path: &Path, was_full: bool) -> io::Result<()> {
     let mut file = File::options().write(true).create(true).truncate(false).open(path)?;
     file.write_all(&[0; 4096])?;
     file.sync_data()?;
-    let space = rustix::fs::fstatvfs(&file)?;
-    let [free_bytes, total_bytes] = [space.f_bavail, space.f_blocks].map(|count| count.saturating_mul(space.f_frsize));
+    let disk = DiskSpace::of(path)?;
     // The exit of a replaced writer frees a little, and the next one would take that again.
-    let margin_bytes = u64::from(was_full) * units::disk_reserve_bytes(total_bytes) / 4;
-    match free_bytes < FREE_BYTES_MIN.max(margin_bytes) {
+    let margin_bytes = u64::from(was_full) * disk.reserve_bytes() / 4;
+    match disk.free_bytes < FREE_BYTES_MIN.max(margin_bytes) {
         true => Err(io::ErrorKind::StorageFull.into()),
         false => Ok(()),
     }

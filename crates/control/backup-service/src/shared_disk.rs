@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use cluster_records::backup::BackupSettings;
 use cluster_records::layout::Layout;
-use storage_node::DiskSpace;
-use units::disk_reserve_bytes;
+use io::DiskSpace;
 
 /// The retention period of a backup.
 pub(super) struct Retention {
@@ -37,7 +36,7 @@ impl Retention {
 
     /// History expires only after a new base backup, so the period shrinks while there is still room for one.
     fn adapt(&mut self, disk: DiskSpace, repository_bytes: u64) {
-        let needed_bytes = disk_reserve_bytes(disk.total_bytes) + repository_bytes.min(disk.total_bytes / 5);
+        let needed_bytes = disk.reserve_bytes() + repository_bytes.min(disk.total_bytes / 5);
         if needed_bytes <= disk.free_bytes {
             self.current = self.configured;
             return;

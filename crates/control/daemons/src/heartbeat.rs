@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 
 use cluster_records::layout::Layout;
 use cluster_records::locations;
+use io::DiskSpace;
 use metadata_store::message::{Heartbeat, VolumeEncryption};
+use storage_node::StorageConfig;
 use storage_node::load::{LOAD, SyncTimes};
 use storage_node::reencryption::{self, EncryptionProgress};
-use storage_node::{DiskSpace, StorageConfig};
 
 /// How often. The control process calls a node away that it has not heard of for four times as long.
 const PAUSE: Duration = Duration::from_secs(1);

@@ -81,7 +81,6 @@ use tokio::sync::{mpsc, oneshot, watch};
 pub use archives::Archives;
 pub use config::StorageConfig;
 use contained::Contained;
-pub use disk_space::DiskSpace;
 pub use engine::Scanner;
 pub use error::StorageError;
 pub use error::{FORMAT_VERSION, IdentityError};

@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use io::DiskSpace;
 use segment::Segment;
 use telemetry::metrics::Scrape;
 use units::Position;
 use wire_format::message::SegmentHealth;
 
-use crate::disk_space::DiskSpace;
 use crate::group_commit;
 use crate::metrics;
 use crate::network::Served;

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use io::DiskSpace;
 use page_store::{Amid, Progress, Throttle};
 use tokio::sync::watch;
 
 use crate::bursts::Bursts;
-use crate::disk_space::DiskSpace;
+use crate::disk_space::{compaction_bytes_max, reclamation_bytes_max};
 use crate::load::LOAD;
 use crate::metrics::UPKEEP_FAILED;
 use crate::node::Node;
@@ -109,7 +110,7 @@ pub(crate) fn run(node: &Node, directory: &Path, stop: &watch::Receiver<bool>) {
         let amid = (node.is_forking().then_some(Amid::Fork)).or(is_burst.then_some(Amid::Burst));
         // The search for dead versions reports a disk that cannot be measured.
         node.store
-            .limit_compactions(DiskSpace::of(directory).map_or(u64::MAX, |disk| disk.compaction_bytes_max()));
+            .limit_compactions(DiskSpace::of(directory).map_or(u64::MAX, compaction_bytes_max));
         let step = node.store.maintain_amid(amid, &pace, &give_way);
         // The two alternate, so that a busy node completes its re-encryption too.
         let has_reencrypted = reencryption.step(&node.store, throttle);
@@ -132,7 +133,7 @@ fn find_dead_versions(node: &Node, directory: &Path) {
     let search = || -> Result<(), Box<dyn std::error::Error>> {
         Ok(node
             .store
-            .find_dead_versions(DiskSpace::of(directory)?.reclamation_bytes_max())?)
+            .find_dead_versions(reclamation_bytes_max(DiskSpace::of(directory)?))?)
     };
     if let Err(error) = search() {
         UPKEEP_FAILED.increment();
