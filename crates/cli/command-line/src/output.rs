@@ -9,9 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
 use control_api::mask_passwords;
-
-/// The canary test names this bug in the variable, to show that it finds a password in the output.
-const INJECTED_BUG: (&str, &str) = ("BOREALIS_TEST_INJECTED_BUGS", "unmasked-passwords");
+use units::injected_bugs::is_injected;
 
 /// Why standard output lacks something that somebody wanted.
 static LOSS: OnceLock<std::io::Error> = OnceLock::new();
@@ -31,7 +29,7 @@ macro_rules! eprintln {
 
 /// Writes text to standard output, without passwords.
 pub(crate) fn show_text(text: &str) {
-    if std::env::var_os(INJECTED_BUG.0).is_some_and(|bug| bug == INJECTED_BUG.1) {
+    if is_injected("unmasked-passwords") {
         show(text.as_bytes());
         return;
     }

@@ -7,6 +7,7 @@ pub mod checks;
 mod disk_reserve;
 mod engine;
 mod identity;
+pub mod injected_bugs;
 mod page;
 mod position;
 

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use encryption::KeySet;
 use file_cipher::FileKey;
-
-/// The canary test names this bug in the variable, to show that it finds the rows in unencrypted files.
-const INJECTED_BUG: (&str, &str) = ("BOREALIS_TEST_INJECTED_BUGS", "unencrypted-local-files");
+use units::injected_bugs::is_injected;
 
 /// A cluster's data keys.
 pub trait DataKeys: fmt::Debug + Send + Sync {
@@ -26,7 +24,7 @@ pub struct LocalEncryption(Option<Arc<dyn DataKeys>>);
 impl LocalEncryption {
     /// It is on if the cluster has these keys now.
     pub fn of(keys: impl DataKeys + 'static) -> io::Result<LocalEncryption> {
-        let is_on = keys.exist()? && std::env::var_os(INJECTED_BUG.0).is_none_or(|bug| bug != INJECTED_BUG.1);
+        let is_on = keys.exist()? && !is_injected("unencrypted-local-files");
         Ok(LocalEncryption(is_on.then(|| Arc::new(keys) as _)))
     }
 

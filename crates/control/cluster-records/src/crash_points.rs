@@ -21,11 +21,6 @@ pub fn permits_upgrade_to_same_major() -> bool {
     std::env::var_os("BOREALIS_TEST_SAME_MAJOR_UPGRADE").is_some()
 }
 
-/// Whether a test has removed this protection, to show that it notices.
-pub fn has_injected_bug(name: &str) -> bool {
-    std::env::var_os("BOREALIS_TEST_INJECTED_BUGS").is_some_and(|bugs| bugs == name)
-}
-
 /// Does nothing unless a test has asked for a crash here.
 pub fn crash_point(name: &str) {
     let is_named = std::env::var_os(POINT_VARIABLE).is_some_and(|point| point == name);

@@ -4,7 +4,6 @@ use anyhow::Result;
 use archive::{ArchiveError, Catalog, Keys, Lease, PlanWriter};
 use backup_service::live_data::LiveData;
 use backup_service::{envelopes, explain, random};
-use cluster_records::crash_points::has_injected_bug;
 use control_api::backups::{CopySnapshot, SHARE_SECONDS_MAX, ShareSnapshot, SnapshotCopied, SnapshotShared};
 use control_api::time::Time;
 use control_api::{Plan, require};
@@ -12,6 +11,7 @@ use encryption::{DataKey, KeySet};
 use jiff::{SignedDuration, Timestamp};
 use object_store::{LINK_SECONDS_MAX, Location};
 use units::ByteCount;
+use units::injected_bugs::is_injected;
 
 use super::repository::{Repository, create_destination};
 use crate::backup_keys::{self, GivenKeys};
@@ -212,7 +212,7 @@ fn prepare_share(context: &Context<'_>, request: &ShareSnapshot) -> Result<(Sour
     if access.has_expiring_key() || access.credential_source.is_some() {
         context.warn("the link stops working earlier if the temporary credentials that signed it expire");
     }
-    let is_rewritten = !source.plan.is_of_copy() && !has_injected_bug("shared-history");
+    let is_rewritten = !source.plan.is_of_copy() && !is_injected("shared-history");
     let keys = is_rewritten.then(|| source.keys(context, &GivenKeys::default()));
     let keys = keys.transpose()?;
     Ok((source, keys))
