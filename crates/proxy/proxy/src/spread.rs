@@ -79,6 +79,13 @@ impl Spread {
         }
     }
 
+    /// Waits until the instance of this name takes clients.
+    pub(crate) async fn member(&self, name: &str) -> Option<Instance> {
+        let is_named = |instance: &Instance| instance.name == name;
+        self.wait_until(|available| available.iter().any(is_named)).await;
+        self.available().into_iter().find(is_named)
+    }
+
     /// Returns once an instance takes no new clients any more.
     pub(crate) async fn left(&self, instance: &Instance) {
         self.wait_until(|available| !available.contains(instance)).await;

@@ -59,25 +59,34 @@ impl Endpoint {
     /// Returns once the instance of an idle session is on another host of this region, and that takes the session. Only there can its
     /// server list, count and terminate it.
     pub(super) async fn host_of_idle(&self, pooled: &PooledSession) -> Box<Remote> {
-        let mut writer = self.writer.clone();
         loop {
-            let own = |instance: &Instance| self.spread.is_none() || instance.name == pooled.notes.instance.name;
-            writer.mark_unchanged();
-            let is_remote = |instance: &Instance| {
-                foreign_region(&instance.name).is_none() && self.peers.host_of(instance).is_some()
-            };
-            if self.spread.is_none() && !self.instances().iter().any(is_remote) && writer.changed().await.is_ok() {
-                continue;
-            }
-            if self.spread.is_some() && !is_remote(&pooled.notes.instance) {
-                return std::future::pending().await;
-            }
+            let instance = self.remote_instance_of(pooled).await;
+            // A client that speaks meanwhile takes the usual way, and a host that refuses is not asked at once again.
             sleep(IDLE_MOVE_PAUSE).await;
-            if let Some(instance) = self.instances().into_iter().find(own).filter(is_remote)
+            if self.instances().contains(&instance)
                 && let Ok(remote) = self.open_tunnel(&instance).await
             {
                 return remote;
             }
+        }
+    }
+
+    /// Waits until the instance that would serve this session is on another host of this region.
+    async fn remote_instance_of(&self, pooled: &PooledSession) -> Instance {
+        let is_remote =
+            |instance: &Instance| foreign_region(&instance.name).is_none() && self.peers.host_of(instance).is_some();
+        let found = match &self.spread {
+            Some(spread) if is_remote(&pooled.notes.instance) => spread.member(&pooled.notes.instance.name).await,
+            Some(_) => None,
+            None => {
+                let mut writers = self.writer.clone();
+                let writer = writers.wait_for(|writer| writer.as_ref().is_some_and(is_remote)).await;
+                writer.ok().and_then(|writer| writer.clone())
+            }
+        };
+        match found {
+            Some(instance) => instance,
+            None => std::future::pending().await,
         }
     }
 
