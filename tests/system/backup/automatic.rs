@@ -1,5 +1,7 @@
 //! The backup that every new cluster has, and what its restores begin with.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, ensure};
 use harness::{Cluster, SOON};
 use stock_postgresql::{Scratch, Server};
@@ -39,6 +41,33 @@ fn a_new_cluster_has_a_day_of_history_that_no_command_deletes_and_a_clone_has_no
             "{name}"
         );
     }
+    Ok(())
+}
+
+#[test]
+fn the_history_that_an_automatic_backup_leaves_ends_with_its_replacement_or_its_cluster() -> Result<()> {
+    let shelf = Shelf::new("replacement")?;
+    let mut cluster = Cluster::prepare("replaced", &[])?.without_reader();
+    cluster.start()?;
+    cluster.borealis(&["cluster", "create", "removed", "--readers", "0"])?;
+    let folder_of = |name: &str| {
+        cluster.borealis(&["backup", "now", "--cluster", name])?;
+        let backup = json(&cluster, &["backup", "--cluster", name])?;
+        let folder = backup["url"].as_str().and_then(|url| url.strip_prefix("file://"));
+        folder.map(PathBuf::from).context("a folder")
+    };
+    let (of_main, of_removed) = (folder_of("main")?, folder_of("removed")?);
+    cluster.borealis(&["backup", "store", "set", &shelf.url("")])?;
+    ensure!(folder_of("main")? != of_main && folder_of("removed")? != of_removed);
+    ensure!(of_main.exists() && of_removed.exists());
+
+    cluster.borealis(&["cluster", "stop", "removed", "--yes"])?;
+    cluster.borealis(&["cluster", "remove", "removed", "--yes"])?;
+    ensure!(!of_removed.exists());
+    cluster.borealis(&["backup", "on", "--keep", "1s", "--yes"])?;
+    cluster.wait_for("the earlier history to expire", SOON, |cluster| {
+        cluster.borealis(&["backup", "now"]).map(|_| !of_main.exists())
+    })?;
     Ok(())
 }
 

@@ -134,6 +134,14 @@ impl Archiver {
         self.keep_us = keep_us;
     }
 
+    /// Whether the repository can be restored, and has this much history or all that it keeps.
+    pub fn covers(&self, now_us: u64, period_us: u64) -> bool {
+        self.catalog.as_ref().is_some_and(|catalog| {
+            let since_us = catalog.retained_since(now_us, period_us.min(self.keep_us), &self.limits);
+            !catalog.needs_base() && catalog.spans().first().is_some_and(|span| span.from_us <= since_us)
+        })
+    }
+
     /// The archive, once it was read.
     pub fn catalog(&self) -> Option<&Catalog> {
         self.catalog.as_ref()

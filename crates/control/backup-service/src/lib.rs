@@ -7,6 +7,7 @@ pub mod envelopes;
 mod error;
 mod jobs;
 mod leases;
+pub mod left_repository;
 pub mod live_data;
 pub mod local_store;
 pub mod metrics;

@@ -2,6 +2,7 @@
 //!
 //! Settings name a repository by its absolute path. A file in the folder records the path that they use, and `up` rewrites them.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
@@ -50,6 +51,18 @@ pub fn follow_directory(home: &Layout) -> Result<()> {
         }
     }
     record_path(home)
+}
+
+/// Removes the folder of a repository that was pruned completely. Files that are no part of it stay.
+pub fn remove_empty_folders(repository: &Path) -> std::io::Result<()> {
+    let inner = std::fs::read_dir(repository)?.map(|entry| entry.map(|entry| entry.path()));
+    for folder in inner.chain([Ok(repository.to_owned())]) {
+        match std::fs::remove_dir(folder?) {
+            Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory) => {}
+            removed => removed?,
+        }
+    }
+    Ok(())
 }
 
 fn moved(location: &Location, from: &Path, to: &Path) -> Option<Location> {

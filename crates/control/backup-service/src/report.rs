@@ -1,9 +1,9 @@
-//! Turns what a catalog knows about damage and encryption into what users are shown.
+//! Turns what a catalog knows about damage, encryption and leases into what users are shown.
 
-use archive::{Catalog, EncryptionProgress, Obstacle};
+use archive::{Catalog, EncryptionProgress, Leased, Obstacle};
 use jiff::Timestamp;
 
-use control_api::backups::{BackupEncryption, Damage, Failure, Report, Rollback, Span};
+use control_api::backups::{BackupEncryption, Damage, DeferredCleanup, Failure, Report, Rollback, Span};
 use control_api::time::Time;
 
 /// Lost objects that a report names. `backup verify` names the others, too.
@@ -122,4 +122,30 @@ fn damage(catalog: &Catalog) -> Option<Damage> {
 
 fn has_lost_newest(catalog: &Catalog) -> bool {
     catalog.needs_base() || (catalog.last().is_none() && catalog.damage != archive::Damage::default())
+}
+
+/// A restore in this directory is over only when every storage node has said so, the `silent` ones too.
+pub(super) fn deferred_for_restore(silent: &[String]) -> DeferredCleanup {
+    let (why, hint) = match silent.join(", ") {
+        names if names.is_empty() => (
+            "a restore in this directory still reads from the store".to_owned(),
+            "`borealis status --cluster NAME` shows its progress, and `borealis cluster list` shows unfinished restores",
+        ),
+        names => (
+            format!("a restore in this directory may still need them, and there is no answer from {names}"),
+            "`borealis start NODE` starts it; if it is lost, `borealis storage replace NODE`, then `storage remove NODE`",
+        ),
+    };
+    let hint = hint.to_owned();
+    DeferredCleanup { why, hint }
+}
+
+pub(super) fn deferred_for_lease(Leased { name, until_us }: &Leased) -> DeferredCleanup {
+    let until = Time::of_micros(*until_us).0.strftime("%F %R UTC");
+    DeferredCleanup {
+        why: format!("a restore has a lease on them, until {until} unless it is renewed"),
+        hint: format!(
+            "the restore releases the lease when it has fetched all data; if its directory is gone, delete {name} in the store"
+        ),
+    }
 }

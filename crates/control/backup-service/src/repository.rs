@@ -12,7 +12,7 @@ use cluster_records::layout::Layout;
 use control_api::{Error, ErrorCode, require};
 use object_store::{Location, Store};
 
-use super::{config, explain, local_store, random, shared_folder};
+use super::{config, explain, left_repository, local_store, random, shared_folder};
 
 /// Makes the checks that need no write. Returns the store, unless it is a folder that does not exist yet.
 pub fn inspect(layout: &Layout, settings: &BackupSettings) -> Result<Option<Box<dyn Store>>> {
@@ -50,6 +50,7 @@ pub fn prepare(layout: &Layout, settings: &BackupSettings) -> Result<Option<Stri
         warnings.extend(shared_folder::require_shared(layout, folder)?);
         if is_local(layout, folder) {
             local_store::record_path(layout)?;
+            left_repository::record(layout, folder, settings.is_automatic)?;
             warnings.push("this backup would be lost together with the cluster's directory".to_owned());
         }
     }

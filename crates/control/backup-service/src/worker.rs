@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use archive::{ArchiveError, Archiver, Catalog, Leased, Limits, Progress, Task, writer_mark};
+use archive::{ArchiveError, Archiver, Catalog, Limits, Progress, Task, writer_mark};
 use control_api::error;
 use jiff::Timestamp;
 use object_store::{Store, Trouble};
@@ -18,7 +18,7 @@ use super::jobs::{Job, Stage};
 use super::nodes::Nodes;
 use super::protocol::Request;
 use super::shared_disk::Retention;
-use super::{explain, metrics, report};
+use super::{explain, left_repository, metrics, report};
 use cluster_records::layout::Layout;
 use control_api::backups::{DeferredCleanup, Failure, Report};
 use control_api::time::Time;
@@ -81,6 +81,7 @@ pub(super) struct WriterState {
 
 /// The archiver, and when each of its tasks has its next turn.
 pub(super) struct Worker {
+    layout: Layout,
     archiver: Archiver,
     store: Arc<dyn Store>,
     nodes: Nodes,
@@ -117,6 +118,7 @@ impl Worker {
             return refuse_all(&nodes, queue, &tell);
         }
         let mut worker = Worker {
+            layout: layout.clone(),
             archiver: Archiver::new(
                 settings.keep_seconds.saturating_mul(1_000_000),
                 Limits::for_interval(settings.every_seconds * 1_000_000),
@@ -200,7 +202,7 @@ impl Worker {
     fn take_turn(&mut self, task: Task) {
         match task {
             Task::Sweep if self.nodes.is_restored_from() => {
-                self.note_sparing(Some(for_own_restore(&self.nodes.silent())));
+                self.note_sparing(Some(report::deferred_for_restore(&self.nodes.silent())));
                 self.due.insert(task, Instant::now() + SPARING_PAUSE);
                 return;
             }
@@ -240,7 +242,7 @@ impl Worker {
         }
         self.publish();
         match task {
-            Task::Sweep => self.note_sparing(self.archiver.leased().map(for_lease)),
+            Task::Sweep => self.note_sparing(self.archiver.leased().map(report::deferred_for_lease)),
             Task::Reencrypt
                 if self.is_reencrypting()
                     && (revision != self.archiver.revision() || stepped == Ok(Progress::Done)) =>
@@ -289,6 +291,7 @@ impl Worker {
                 if self.is_reencrypting() {
                     self.due.entry(Task::Reencrypt).or_insert_with(Instant::now);
                 }
+                left_repository::expire(&self.layout, &self.archiver);
                 self.advance_uploaded_jobs();
                 Some(self.every.saturating_sub(elapsed(&mut self.increment_began)))
             }
@@ -441,32 +444,6 @@ impl Worker {
             report.troubles = self.troubles.values().chain(&self.unrestorable).cloned().collect();
             report::update_encryption(report, self.archiver.encryption_progress());
         });
-    }
-}
-
-/// A restore in this directory is over only when every storage node has said so, the `silent` ones too.
-fn for_own_restore(silent: &[String]) -> DeferredCleanup {
-    let (why, hint) = match silent.join(", ") {
-        names if names.is_empty() => (
-            "a restore in this directory still reads from the store".to_owned(),
-            "`borealis status --cluster NAME` shows its progress, and `borealis cluster list` shows unfinished restores",
-        ),
-        names => (
-            format!("a restore in this directory may still need them, and there is no answer from {names}"),
-            "`borealis start NODE` starts it; if it is lost, `borealis storage replace NODE`, then `storage remove NODE`",
-        ),
-    };
-    let hint = hint.to_owned();
-    DeferredCleanup { why, hint }
-}
-
-fn for_lease(Leased { name, until_us }: &Leased) -> DeferredCleanup {
-    let until = Time::of_micros(*until_us).0.strftime("%F %R UTC");
-    DeferredCleanup {
-        why: format!("a restore has a lease on them, until {until} unless it is renewed"),
-        hint: format!(
-            "the restore releases the lease when it has fetched all data; if its directory is gone, delete {name} in the store"
-        ),
     }
 }
 

@@ -7,6 +7,9 @@ use archive::ArchiveError;
 use object_store::{Access, Location, Patience, Proxy, Route, Store};
 use serde::{Deserialize, Serialize};
 
+/// The retention period of an automatic backup, as in Aurora.
+pub const AUTOMATIC_KEEP_SECONDS: u64 = 86_400;
+
 /// The settings of a continuous backup.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -3,13 +3,13 @@
 //! It becomes an ordinary backup with the first `backup on` or `backup to`.
 
 use anyhow::Result;
-use backup_service::config;
-use cluster_records::backup::BackupSettings;
+use backup_service::{config, left_repository};
+use cluster_records::backup::{AUTOMATIC_KEEP_SECONDS, BackupSettings};
 use cluster_records::files::remove_file;
 use cluster_records::layout::{Cluster, Layout, write_atomically};
 use control_api::Error;
 use control_api::backups::{BackUpToDefaultStore, DisableBackup};
-use object_store::Location;
+use object_store::{Access, Location};
 
 use super::{continuous, default_store, pruning};
 use crate::context::{Change, Context, WithoutSteps};
@@ -17,8 +17,6 @@ use crate::stores::{self, Remembered};
 
 /// In a new directory, from its creation until its first cluster has the backup.
 pub(crate) const PENDING_FILE: &str = "automatic-backup.pending";
-/// As in Aurora.
-const KEEP_SECONDS: u64 = 86_400;
 
 /// Makes a start of this new directory begin the backup, also if this one is interrupted.
 pub(crate) fn request(home: &Layout) -> Result<()> {
@@ -58,7 +56,7 @@ fn place(context: &Context<'_>, layout: &Layout) -> Result<()> {
             observer,
             ..*context
         };
-        let keep_seconds = Some(KEEP_SECONDS);
+        let keep_seconds = Some(AUTOMATIC_KEEP_SECONDS);
         let request = default_store::new_repository(context, &BackUpToDefaultStore { keep_seconds })?;
         continuous::configure(context, &request, true).map(drop)
     };
@@ -94,23 +92,33 @@ pub(crate) fn stop_local(context: &Context<'_>) -> Result<()> {
 }
 
 pub(super) fn note_left_repository(context: &Context<'_>, layout: &Layout, left: &Location) {
+    let until = match left.is_inside(context.home.directory()) {
+        true => "the new repository has a day of history".to_owned(),
+        false => format!("`borealis backup prune {left} --history`"),
+    };
     context.note(format!(
-        "the earlier times of {} stay in {left} until `borealis backup prune {left} --history`",
+        "the earlier times of {} stay in {left} until {until}",
         layout.name()
     ));
 }
 
 /// The automatic backup that a cluster writes, if it has one.
-pub(crate) fn of(layout: &Layout) -> Result<Option<BackupSettings>> {
+pub(super) fn of(layout: &Layout) -> Result<Option<BackupSettings>> {
     let config = config::load(layout)?.filter(|config| config.settings.is_automatic && !config.is_of_original);
     Ok(config.map(|config| config.settings))
 }
 
+/// The repositories whose history is deleted with a cluster.
+pub(crate) fn repositories(layout: &Layout) -> Result<Vec<(Location, Access)>> {
+    let present = of(layout)?.map(|settings| (settings.location, settings.access));
+    let left = left_repository::find(layout)?.map(|folder| (Location::Folder(folder), Access::default()));
+    Ok(present.into_iter().chain(left).collect())
+}
+
 /// Deletes the history of a cluster that was removed. Its snapshots stay.
-pub(crate) fn delete_history(context: &Context<'_>, settings: &BackupSettings) {
-    let location = &settings.location;
-    let pruned = stores::open(location, &settings.access)
-        .and_then(|store| pruning::prune(context, (location, &*store), &[], true));
+pub(crate) fn delete_history(context: &Context<'_>, location: &Location, access: &Access) {
+    let pruned =
+        stores::open(location, access).and_then(|store| pruning::prune(context, (location, &*store), &[], true));
     let why = match pruned {
         Ok(pruned) if !pruned.is_deferred => return,
         Ok(_) => "a restore or a share link may need it".to_owned(),

@@ -1,12 +1,10 @@
 //! Deletes history and snapshots from a repository to which no cluster is backed up.
 
-use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use archive::{Catalog, Pruned};
-use backup_service::{config, explain};
+use backup_service::{config, explain, local_store};
 use control_api::backups::{PruneRepository, RepositoryPruned};
 use control_api::time::Time;
 use control_api::{Plan, fail, require};
@@ -53,9 +51,9 @@ pub(super) fn prune(
     let pruned = archive::prune(store, snapshots, drops_history, now_us()).map_err(explain)?;
     if let (Pruned::Completely, Location::Folder(folder)) = (pruned, location)
         && exists
-        && is_in_default_store(context, folder)?
+        && (location.is_inside(context.home.directory()) || is_in_default_store(context, folder)?)
     {
-        remove_empty_folders(folder).with_context(|| format!("remove {}", folder.display()))?;
+        local_store::remove_empty_folders(folder).with_context(|| format!("remove {}", folder.display()))?;
     }
     Ok(RepositoryPruned {
         url: location.to_string(),
@@ -89,16 +87,4 @@ fn check(context: &Context<'_>, request: &PruneRepository) -> Result<Repository>
         fail!(PermissionDenied, "{} belongs to another user", folder.display(); "run the command as that user");
     }
     Ok(repository)
-}
-
-/// Files that are no part of a repository stay.
-fn remove_empty_folders(repository: &Path) -> std::io::Result<()> {
-    let inner = std::fs::read_dir(repository)?.map(|entry| entry.map(|entry| entry.path()));
-    for folder in inner.chain([Ok(repository.to_owned())]) {
-        match std::fs::remove_dir(folder?) {
-            Err(error) if matches!(error.kind(), ErrorKind::DirectoryNotEmpty | ErrorKind::NotADirectory) => {}
-            removed => removed?,
-        }
-    }
-    Ok(())
 }

@@ -106,11 +106,11 @@ impl Change for RemoveCluster {
     fn apply(self, context: &Context<'_>) -> Result<ClusterName> {
         let task = Task::Removal(Removal::of(context, &self.name)?);
         // Damaged settings of a backup do not keep a cluster from being removed.
-        let automatic = automatic::of(&context.named(&self.name)?).unwrap_or_default();
+        let automatic = automatic::repositories(&context.named(&self.name)?).unwrap_or_default();
         let removed = block_on(jobs::submit(context, task, None))?;
-        automatic
-            .iter()
-            .for_each(|settings| automatic::delete_history(context, settings));
+        for (location, access) in &automatic {
+            automatic::delete_history(context, location, access);
+        }
         if let Err(error) = cluster_config::metadata_key::wait_for_release(context.home) {
             let why = control_api::Error::from(error).message;
             context.warn(format!(
