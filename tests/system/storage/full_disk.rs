@@ -2,8 +2,10 @@
 
 use anyhow::{Context, Result, ensure};
 use harness::ext4::Ext4Disk;
-use harness::{Cluster, SOON, incompressible_rows};
+use harness::{Cluster, SOON, SmallDisk, incompressible_rows};
+use metadata_store::{RedbStore, Store, Transaction};
 use serde_json::Value;
+use stock_postgresql::Scratch;
 
 const DISK_MEGABYTES: u64 = 5000;
 /// The reserve, and room for a small table.
@@ -91,12 +93,42 @@ fn a_table_is_dropped_after_another_program_has_taken_every_free_byte() -> Resul
         "CREATE TABLE kept AS SELECT 7 n; CREATE TABLE junk AS {}",
         incompressible_rows(30_000)
     ))?;
+    // The next server's WAL file has no blocks beyond its last record.
+    cluster.kill_writer()?;
+    let started = cluster.sql("SELECT pg_postmaster_start_time()")?;
     disk.fill(0)?;
-    // This needs new journal files, and may end the server.
+    cluster.sql("SELECT pg_logical_emit_message(true, 'full', repeat('x', 100000))")?;
+    assert_eq!(cluster.sql("SELECT pg_postmaster_start_time()")?, started);
+    // This needs new journal files.
     drop(cluster.sql("UPDATE junk SET string_agg = string_agg || 'x'"));
     cluster.borealis(&["retention", "0", "--yes"])?;
     cluster.kill_writer()?;
     assert_eq!(cluster.sql("TABLE kept")?, "7");
     assert_eq!(cluster.sql("DROP TABLE junk; UPDATE kept SET n = 8; TABLE kept")?, "8");
+    Ok(())
+}
+
+#[test]
+fn the_metadata_store_commits_again_after_a_write_has_failed() -> Result<()> {
+    let scratch = Scratch::new("reopened");
+    let folder = scratch.path("disk");
+    std::fs::create_dir_all(&folder)?;
+    let Some(disk) = SmallDisk::mount_if_permitted(&folder, 16 << 20)? else {
+        return Ok(());
+    };
+    let store = RedbStore::open(&folder.join("store"))?;
+    let put = |key: &str| {
+        store.commit(&Transaction {
+            put: vec![(key.to_owned(), "v".repeat(100_000))],
+            ..Transaction::default()
+        })
+    };
+    put("before")?;
+    disk.fill()?;
+    ensure!((0..200).any(|number| put(&format!("refused-{number}")).is_err()));
+    std::fs::remove_file(disk.ballast())?;
+    put("after")?;
+    let entries = store.read("")?;
+    ensure!(entries.get("before").is_some() && entries.get("after").is_some());
     Ok(())
 }

@@ -112,6 +112,8 @@ pub enum BrokerQuestion {
     Topology,
     /// The writer's instance is to pass this on to the readers.
     Direct(Directive),
+    /// The local disk is full, so the instance is to release a part of its reserve. Answer: `value` = 1 if it has.
+    ReleaseReserve,
 }
 
 /// A fork and how many blocks it has.
@@ -252,6 +254,7 @@ const READ_AHEAD: u8 = 4;
 const TOPOLOGY: u8 = 5;
 const RELOAD: u8 = 6;
 const STALL: u8 = 7;
+const RELEASE_RESERVE: u8 = 8;
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
@@ -277,6 +280,7 @@ impl BrokerRequest {
         };
         let (kind, fork, count, block, needed) = match self.question {
             BrokerQuestion::Topology => numbers(TOPOLOGY, [0; 3]),
+            BrokerQuestion::ReleaseReserve => numbers(RELEASE_RESERVE, [0; 3]),
             BrokerQuestion::Direct(Directive::Reload) => numbers(RELOAD, [0; 3]),
             BrokerQuestion::Direct(Directive::Stall {
                 session,
@@ -349,6 +353,7 @@ impl BrokerRequest {
                 }
             }
             TOPOLOGY => BrokerQuestion::Topology,
+            RELEASE_RESERVE => BrokerQuestion::ReleaseReserve,
             RELOAD => BrokerQuestion::Direct(Directive::Reload),
             STALL => BrokerQuestion::Direct(Directive::Stall {
                 session: u32_at(bytes, 8),

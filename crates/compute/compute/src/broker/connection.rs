@@ -132,6 +132,9 @@ impl Connection {
                 let text = self.broker.topology.call(async |topology| topology.to_json()).await?;
                 answer(number, Status::Ok, 0, text.into_bytes(), out);
             }
+            BrokerQuestion::ReleaseReserve => {
+                answer(number, Status::Ok, ::io::reserve::release().into(), Vec::new(), out);
+            }
             BrokerQuestion::Direct(directive) => {
                 let count = self
                     .broker
@@ -360,7 +363,10 @@ fn count_question(question: &BrokerQuestion) {
         BrokerQuestion::ForkBlocks { .. } => 0,
         BrokerQuestion::ListForks { .. } => 1,
         BrokerQuestion::ReadPage { .. } => 2,
-        BrokerQuestion::ReadAhead { .. } | BrokerQuestion::Topology | BrokerQuestion::Direct(_) => return,
+        BrokerQuestion::ReadAhead { .. }
+        | BrokerQuestion::Topology
+        | BrokerQuestion::Direct(_)
+        | BrokerQuestion::ReleaseReserve => return,
     };
     QUESTIONS.add(at, 1);
 }

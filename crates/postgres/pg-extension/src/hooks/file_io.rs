@@ -11,13 +11,14 @@ use libc::{iovec, off_t};
 use pg_version::Major;
 
 use crate::binding::guarded;
+use crate::binding::pg_sys;
 use crate::binding::pg_sys::WaitEventIO::{
     WAIT_EVENT_DATA_FILE_EXTEND, WAIT_EVENT_DATA_FILE_READ, WAIT_EVENT_DATA_FILE_WRITE,
 };
 use crate::replica::last_log_file;
 use crate::replication::stored_wal;
 use crate::server::{self_check, wait_events};
-use crate::storage::encrypted_files;
+use crate::storage::{broker_client, encrypted_files};
 use crate::version::current::MAJOR;
 use crate::version::md;
 use crate::version::smgr::COMPLETED_READ;
@@ -76,9 +77,30 @@ unsafe extern "C" fn pwrite(file: c_int, from: *const c_void, bytes: usize, offs
     let call = || unsafe {
         encrypted_files::pwrite(file, from, bytes, offset).unwrap_or_else(|| libc::pwrite(file, from, bytes, offset))
     };
-    let written = checked(file, call).unwrap_or(-1);
+    let write = || checked(file, call).unwrap_or(-1);
+    let written = match write() {
+        ..0 if would_panic_for_space() => write_with_reserve(write),
+        written => written,
+    };
     recycling::after_write(written, offset);
     written
+}
+
+/// Whether the last call has found the disk full in a critical section, such as that of a WAL write. It leaves `errno` as it is.
+fn would_panic_for_space() -> bool {
+    // SAFETY: a plain variable of this process.
+    std::io::Error::last_os_error().raw_os_error() == Some(libc::ENOSPC) && unsafe { pg_sys::CritSectionCount } != 0
+}
+
+/// It writes again even if nothing was released, because another process may have made room.
+#[cold]
+fn write_with_reserve(write: impl Fn() -> isize) -> isize {
+    loop {
+        let (has_released, written) = (broker_client::release_reserve(), write());
+        if 0 <= written || !has_released || !would_panic_for_space() {
+            return written;
+        }
+    }
 }
 
 unsafe extern "C" fn pwritev(file: c_int, vector: *const iovec, count: c_int, offset: off_t) -> isize {

@@ -413,6 +413,13 @@ pub fn direct(directive: Directive) {
     ask(BrokerQuestion::Direct(directive));
 }
 
+/// Has the instance process release a part of the disk's reserve, and returns whether it has. It raises no error, and has a connection of
+/// its own, because the caller may be evicting a buffer in the middle of another answer.
+pub fn release_reserve() -> bool {
+    let header = Connection::open().and_then(|mut connection| connection.ask(BrokerQuestion::ReleaseReserve));
+    header.is_ok_and(|header| header.value != 0)
+}
+
 /// The forks that the volume knows of a tablespace and of a database, if one is given. Notices interrupts.
 pub fn for_each_fork(tablespace: Option<u32>, database: Option<u32>, mut body: impl FnMut(ForkSize)) {
     let first = RelationKey {

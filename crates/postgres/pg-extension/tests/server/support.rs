@@ -257,7 +257,9 @@ fn wait_if_late(question: &BrokerQuestion, data: &Path) {
 fn answer(question: &BrokerQuestion, data: &Path) -> (Status, u32, Vec<u8>) {
     match question {
         BrokerQuestion::ReadAhead { .. } => unreachable!("nobody waits for an answer"),
-        BrokerQuestion::Topology | BrokerQuestion::Direct(_) => (Status::Ok, 0, Vec::new()),
+        BrokerQuestion::Topology | BrokerQuestion::Direct(_) | BrokerQuestion::ReleaseReserve => {
+            (Status::Ok, 0, Vec::new())
+        }
         BrokerQuestion::ForkBlocks { .. } if data.join("../refusing").exists() => {
             (Status::ReadFailed, 0, b"refused by the test".to_vec())
         }
