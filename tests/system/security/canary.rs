@@ -125,7 +125,12 @@ fn leaks_of_host(engine: Engine, bug: Option<&str>) -> Result<Option<Vec<PathBuf
     cluster.kill_everything()?;
     session.kill()?;
     session.wait()?;
-    leaks.extend(marker::find(marker.as_bytes(), &[directory])?);
+    let mut written: Vec<_> = std::fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<_>>()?;
+    // The installed programs are large, and older than the marker.
+    written.retain(|path| !path.ends_with("bin") && !path.ends_with("lib"));
+    leaks.extend(marker::find(marker.as_bytes(), &written)?);
     std::fs::write(directory.join("log/output"), said)?;
     let public = ["log", "backups"].map(|name| directory.join(name));
     leaks.extend(marker::find(cluster.password().as_bytes(), &public)?);
