@@ -19,6 +19,7 @@ mod models;
 mod mysql;
 mod opening;
 mod output;
+mod protection;
 mod readers;
 mod repair;
 mod security;
@@ -109,6 +110,8 @@ enum Command {
     },
     /// What encryption at rest, server isolation and SQL auditing cost. It needs root.
     Security(security::Sizes),
+    /// What the automatic backup and the encryption of local files cost.
+    Protection(protection::Sizes),
     /// How long resizes, bursts, resumes and new readers take, and what paused clusters cost.
     Serverless(serverless::Sizes),
     /// Batched model calls, local embeddings and imports from S3. It downloads a model.
@@ -151,6 +154,7 @@ fn main() -> Result<()> {
         Command::MariadbReaders(sizes) => mariadb::readers::run(sizes),
         Command::MariadbSessions { rounds } => mariadb::sessions::run(*rounds),
         Command::Security(sizes) => security::run(sizes),
+        Command::Protection(sizes) => protection::run(sizes),
         Command::Serverless(sizes) => serverless::run(sizes),
         Command::Models(sizes) => models::run(sizes),
         Command::Tpch(sizes) => tpch::run(sizes),
