@@ -14,6 +14,9 @@ is_rolled_out() {
     kubectl get statefulset db --output json |
         jq -e '.metadata.generation == .status.observedGeneration and .status.updatedReplicas == 3 and .status.readyReplicas == 3'
 }
+ready_pods() {
+    kubectl get pods --output json | jq -er '.items[] | select(.status.containerStatuses[0].ready and .metadata.deletionTimestamp == null).metadata.uid'
+}
 
 # Runs a client on a node, which resolves names and reaches Services as a pod does.
 client() {
@@ -68,16 +71,20 @@ echo "user = $(secret db-metrics username):$(secret db-metrics password)" |
     client curl --fail --silent --show-error --config - --cacert "$folder/ca.crt" https://db-api.default.svc.cluster.local:5482/metrics >"$folder/metrics"
 [ "$(grep -c '^borealis_host_up.* 1$' "$folder/metrics")" = 3 ]
 
-step "a rolling update"
+step "a drain, which keeps a second one and an update waiting"
+kubectl drain node-2 --delete-emptydir-data
 helm upgrade db "${chart[@]}" --set 'service.additionalNames={db.example.com}' >/dev/null
+ready=$(ready_pods)
+if kubectl drain node-3 --delete-emptydir-data --timeout 30s; then exit 1; fi
+[ "$(ready_pods)" = "$ready" ]
+check_ledger
+
+step "the update"
+kubectl uncordon node-2 node-3
 check
 kubectl exec db-0 -- openssl x509 -in /var/lib/borealis/data/tls/server.crt -noout -checkhost db.example.com | grep 'does match'
 
-step "a drain, which keeps a second one waiting"
-kubectl drain node-2 --delete-emptydir-data
-if kubectl drain node-3 --delete-emptydir-data --timeout 20s; then exit 1; fi
-check_ledger
-kubectl uncordon node-2
+step "a drain of another node"
 kubectl drain node-3 --delete-emptydir-data
 check_ledger
 kubectl uncordon node-3
