@@ -24,8 +24,7 @@ pub struct LocalEncryption(Option<Arc<dyn DataKeys>>);
 impl LocalEncryption {
     /// It is on if the cluster has these keys now.
     pub fn of(keys: impl DataKeys + 'static) -> io::Result<LocalEncryption> {
-        let is_on = keys.exist()? && !is_injected("unencrypted-local-files");
-        Ok(LocalEncryption(is_on.then(|| Arc::new(keys) as _)))
+        Ok(LocalEncryption(keys.exist()?.then(|| Arc::new(keys) as _)))
     }
 
     /// Whether the servers of this process encrypt their files.
@@ -35,7 +34,7 @@ impl LocalEncryption {
 
     /// A key for the files of one server, which exists only in memory.
     pub fn disposable_key(&self) -> Option<FileKey> {
-        self.is_on().then(FileKey::generate)
+        (self.is_on() && !is_injected("unencrypted-local-files")).then(FileKey::generate)
     }
 
     /// The keys from which those of files that outlive a server are derived.
