@@ -165,7 +165,7 @@ fn a_shared_copy_under_another_master_key_needs_no_key_of_its_source() -> Result
     )?;
     let said = succeeds(restore.args(["--key", &partner]).stdin(File::open(shelf.path("link"))?))?;
     ensure!(said.contains("are read from the store when needed"), "{said}");
-    check(&cluster.printed_endpoint(&said)?, &kept)
+    check(&recipient.printed_endpoint(&said)?, &kept)
 }
 
 #[test]
